@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, source_of
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
@@ -29,6 +29,7 @@ from malachi_model.checker.report.malachi.exunit.elixir_steps import (
 )
 from malachi_model.checker.report.malachi.exunit.todays_runs import find_harmful_run
 from malachi_model.checker.report.malachi.exunit.version_guard import called_functions
+from malachi_model.reference.releases import OLDEST
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.searches.shared_searches import shared_with_commands
 
@@ -243,7 +244,7 @@ def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tm
     assert done.returncode == 1
     assert done.stderr.count("Broker.journal/1") == 1
     assert "Broker.open/1" not in done.stderr
-    assert source_of("Broker")[1][:8] in done.stderr
+    assert OLDEST.commit[:8] in done.stderr
     assert "failure" not in done.stdout
 
 
@@ -258,7 +259,7 @@ def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
 
     assert done.returncode == 1
     assert "BrokerServer.fetch_range/4" in done.stderr
-    assert source_of("BrokerServer")[1][:8] in done.stderr
+    assert OLDEST.commit[:8] in done.stderr
 
 
 def test_each_bug_that_was_run_on_malachi_has_a_file(checkout):
