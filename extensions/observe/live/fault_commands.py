@@ -411,10 +411,10 @@ class Faults:
         error = ""
         try:
             if not (error := await self.begin(fault, variables)):
-                probes.send()
+                probes.start()
                 await self._let_last(turn, stop, patience)
         finally:  # also after a failure, since a command may fail when half of its work is done
-            await self.end(fault, variables, error, probes.stopped_nodes())
+            await self.end(fault, variables, error, probes.stop())
         return error
 
     async def _let_last(self, turn: ScheduledFault, stop: asyncio.Event, patience: float) -> None:

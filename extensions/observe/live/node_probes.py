@@ -6,15 +6,23 @@ Nothing says which address belongs to the name in a fault's `nodes`, so all node
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import NamedTuple, Self
 
 from malachi_model.extensions.observe.live.clock import monotonic
-from malachi_model.extensions.observe.live.connections import Connection, LiveNode, RefusedError
+from malachi_model.extensions.observe.live.connections import (
+    CallError,
+    Connection,
+    LiveNode,
+    RefusedError,
+)
 from malachi_model.extensions.observe.live.disturbances import SLOWDOWN
 from malachi_model.extensions.observe.live.frames import ApiKey, Fields
 
 PATIENCE = 3.0
 """The seconds for which a fault waits for a node's answer to the first probe."""
+PERIOD = 0.25
+"""The seconds from an answer to the next probe."""
 SHORTEST_SILENCE = 1.0
 """A node that keeps silent for fewer seconds may only be busy."""
 
@@ -33,8 +41,9 @@ class NodeProbes:
 
     def __init__(self, healthy: list[HealthyNode]) -> None:
         self._healthy = healthy
-        self._answers: dict[HealthyNode, asyncio.Future[Fields]] = {}
-        self._sent_at = monotonic()
+        self._tasks: list[asyncio.Task[None]] = []
+        self._waiting_since: dict[HealthyNode, float] = {}
+        """When each probe that is not yet answered was sent."""
 
     @classmethod
     async def before_fault(cls, nodes: Iterable[LiveNode]) -> Self:
@@ -42,17 +51,25 @@ class NodeProbes:
         found = await asyncio.gather(*map(_if_healthy, nodes))
         return cls([node for node in found if node is not None])
 
-    def send(self) -> None:
-        """Probe the healthy nodes again. Call this once the fault is in effect."""
-        still_open = [node for node in self._healthy if not node.connection.ended]
-        self._answers = {node: _send_probe(node.connection) for node in still_open}
-        self._sent_at = monotonic()
+    def start(self) -> None:
+        """Begin to probe the healthy nodes. Call this once the fault's command has ended."""
+        self._tasks = [asyncio.create_task(self._keep_probing(node)) for node in self._healthy]
 
-    def stopped_nodes(self) -> list[str]:
-        """Return the nodes that have hung up or kept silent. Call this before the fault's undo."""
-        unanswered = [node for node, answer in self._answers.items() if not _collect(answer)]
-        waited = monotonic() - self._sent_at
-        silent = [node for node in unanswered if waited >= node.longest_silence]
+    async def _keep_probing(self, node: HealthyNode) -> None:
+        """Probe a node until it hangs up. A signal may take effect only after `kill` has ended."""
+        while not node.connection.ended:
+            self._waiting_since[node] = monotonic()
+            with suppress(CallError):
+                await _send_probe(node.connection)
+            del self._waiting_since[node]
+            await asyncio.sleep(PERIOD)
+
+    def stop(self) -> list[str]:
+        """End the probes, and return the nodes that have hung up or keep silent."""
+        for task in self._tasks:
+            task.cancel()
+        waiting = self._waiting_since.items()
+        silent = [node for node, since in waiting if monotonic() - since >= node.longest_silence]
         return [node.name for node in self._healthy if node.connection.ended or node in silent]
 
 

@@ -32,7 +32,7 @@ class FaultSpan(NamedTuple):
     """When the command `undo` was started; None for a one-time action."""
     do_ended: float | None = None
     has_stopped_node: bool = False
-    """Whether a node that answered a probe just before the fault answered none during it."""
+    """Whether a node that answered a probe just before the fault stopped answering during it."""
 
     @property
     def in_effect(self) -> float:

@@ -23,6 +23,7 @@ from extensions.observe.tests.support.simulated_programs import (
 )
 from malachi_model.extensions.observe.live import fault_commands, fault_evidence
 from malachi_model.extensions.observe.live.clock import monotonic
+from malachi_model.extensions.observe.live.demo.servers import Demo
 from malachi_model.extensions.observe.live.disturbances import Call, NodeCalls, is_noticed
 from malachi_model.extensions.observe.live.timeline import FaultSpan
 from tests.support.outputs.schemas import validator
@@ -174,13 +175,22 @@ def test_malachis_clients_write_to_the_end_of_a_pause(generation, on_malachi, tm
     assert report["evidence"]["it"]["injections"][0]["writes_acknowledged"] > 30
 
 
-@pytest.mark.parametrize(("do", "undo"), [("pause", "resume"), ("kill", "restart")])
+@pytest.mark.parametrize(
+    ("do", "undo"),
+    [("pause", "resume"), ("pause_soon", "resume"), ("kill", "restart")],
+)
 def test_a_probe_confirms_a_fault_that_no_call_has_noticed(
     do, undo, on_malachi, tmp_path, monkeypatch
 ):
+    async def pause_soon(cluster, variables):
+        """Like a signal, which takes effect only after its command has ended."""
+        loop = asyncio.get_running_loop()
+        loop.call_later(0.05, lambda: loop.create_task(cluster.pause(variables)))
+
+    monkeypatch.setattr(Demo, "pause_soon", pause_soon, raising=False)
     monkeypatch.setattr(fault_evidence, "is_noticed", lambda *_: False)
 
-    _, report = on_malachi("G4", do, undo, 2)
+    _, report = on_malachi("G4", do, undo, 2.5)
 
     (ended,) = (line for line in history_in(tmp_path) if line.get("phase") == "end")
     assert ended["stopped"] == [ended["node"]]
