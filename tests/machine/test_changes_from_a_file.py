@@ -89,7 +89,7 @@ TO_FRONTENDS = [ping, pong]
 
 @pytest.fixture
 def few_budgets(monkeypatch):
-    small = ("machine-stop", "machine-wait", "machine-refused-command:callers=today")
+    small = ("machine-stop", "machine-wait", "machine-roll")
     scopes = tuple(scope for scope in MACHINE_SCOPES if scope.name in small)
     monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
     monkeypatch.setattr(machine_harms, "small_searches", lambda *_: [])
@@ -198,7 +198,7 @@ def bring(original, *arguments):
             1,
             "grows",
         ),
-        ("AT_REST = [*invariants.AT_REST, lambda state: not state.acknowledged]", 1, "AT_REST_6"),
+        ("AT_REST = [*invariants.AT_REST, lambda state: not state.acknowledged]", 1, "AT_REST_8"),
         ("SPONTANEOUS = {actions.roll: [(1,)]}", 2, "cannot take (1,)"),
     ],
 )

@@ -15,7 +15,7 @@ from malachi_model.checker.machine.moves import harm_in
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
 from malachi_model.checker.machine.variables import values_of
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import FIRST
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.defects.defects import defect_named
@@ -97,13 +97,15 @@ def test_the_default_budgets_of_a_protocol_hold_and_take_every_action(protocol):
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", FIRST)
 def test_the_machine_finds_a_leading_bug_without_a_script_and_not_after_its_fix(bug):
-    record = BROKEN[f"machine-{bug}:callers=today"]
+    records = (it for name, it in BROKEN.items() if it.bug == bug and "callers=today" in name)
+    record = min(records, key=lambda it: "repairs=" in it.name)
 
     report = search(scope_named(record.name).build())
 
     assert record.bug == bug
     assert RecordResult(record, report.trace, report.states).problem is None
-    assert searched(record.name, todays_rules_with(frozenset({bug}))).trace is None
+    if not BUGS[bug].unrepaired:
+        assert searched(record.name, todays_rules_with(frozenset({bug}))).trace is None
 
 
 @pytest.mark.slow
