@@ -1,0 +1,368 @@
+"""Recognises the known bugs of Malachi by their causes.
+
+Each function says whether one violation is the work of one bug. It asks for the bug's trigger in
+the trace, and for harm of the kind and in the place that the trigger explains. Keep each narrow,
+because it excuses violations.
+"""
+
+from collections.abc import Callable
+from itertools import combinations
+
+from malachi_model.checker.conform.servers.evidence import Evidence
+from malachi_model.checker.conform.servers.history import History, Place, Violation
+from malachi_model.checker.conform.servers.judging import HEALING_RESTORES_COPIES, SERVERS_STAY_UP
+
+UNREAD = {"consumer_catches_up", "new_consumer_catches_up", "new_record_is_read"}
+HIDDEN = {*UNREAD, "own_writes_are_served"}
+SKIPPED = {*HIDDEN, "keys_keep_their_order"}
+"""A consumer has not got a record. It may have gone past it."""
+UNWRITABLE = "produce_succeeds"
+UNDONE = "confirmed_settings_stay"
+
+CAUSES: dict[str, Callable[[Evidence], bool]] = {}
+
+
+def cause(function: Callable[[Evidence], bool]) -> Callable[[Evidence], bool]:
+    """Register a function under the name of its bug."""
+    CAUSES[function.__name__.replace("_", "-")] = function
+    return function
+
+
+def causes_of(violation: Violation, history: History) -> list[str]:
+    """Return the known bugs that explain a violation of a traced run, the most specific first."""
+    if violation.invariant == SERVERS_STAY_UP:
+        return []
+    evidence = Evidence(violation, history)
+    return [bug for bug, explains in CAUSES.items() if explains(evidence)]
+
+
+# Retention
+
+
+@cause
+def expired_range(seen: Evidence) -> bool:
+    """A node has opened a range without segments below the end of one that had expired."""
+    if not seen.history.has_faults or seen.violation.change:
+        return False  # or else the node would have seen the expired segment
+    for removal, expired in seen.removals():
+        for command in seen.commands():
+            listed = [it for it in command.audit if it.range == expired.range]
+            is_only = len(listed) == 1 and command.changed and command.about is None
+            if is_only and command.time >= removal.time and command.name == "register_segment":
+                opened = command.changed[0]
+                if opened.start < (expired.end or 0) or opened.number <= expired.number:
+                    return True
+    return False
+
+
+@cause
+def forgotten_fence(seen: Evidence) -> bool:
+    """A primary has acknowledged a record in a segment that had been sealed and removed."""
+    for removal, segment in seen.removals():
+        primary = seen.first_primary(segment)
+        stored = {
+            value
+            for time, other in seen.audited()
+            if time >= removal.time
+            for copy in other.copies.values()
+            for value in copy.values()
+        }
+        for record in seen.history.records.values():
+            is_late = record.acknowledged_by == primary and record.acknowledged_at >= removal.time
+            if is_late and record.value not in stored and record.acknowledged == seen.place:
+                return True
+    return False
+
+
+@cause
+def stale_head(seen: Evidence) -> bool:
+    """A node has missed a seal and the expiry, and still sends clients to that segment."""
+    violation = seen.violation
+    if violation.invariant not in {*HIDDEN, UNWRITABLE}:
+        return False
+    for node, segment in seen.missed_removals():
+        if violation.error in {"moved", "connection_refused"}:
+            return True
+        # The old primary goes on answering by itself, even if another node leads by now.
+        if node == seen.first_primary(segment) == (seen.page.node if seen.page else violation.node):
+            return True
+    return False
+
+
+@cause
+def gap_before_empty(seen: Evidence) -> bool:
+    """A consumer stops at removed offsets, after which the next segment is empty."""
+    page, place = seen.page, seen.place
+    if seen.violation.invariant not in HIDDEN or page is None or page.error or place is None:
+        return False
+    return any(
+        empty.length == 0
+        and 0 < empty.start <= place.offset
+        and not any(it.covers(Place(empty.range, empty.start - 1)) for it in page.view)
+        for empty in page.view
+    )
+
+
+# A primary that restarts
+
+
+def _is_behind_its_followers(seen: Evidence, losses: Callable[[str], list[int]]) -> bool:
+    """Return whether a primary has lacked a follower's record, after one of its node's losses."""
+    place, harmed = seen.place, seen.violation.segment
+    for command in seen.commands():
+        for opened in command.changed:
+            is_harmed = opened.start <= place.offset if place else harmed and harmed.id == opened.id
+            primary = opened.replicas[0]
+            lost_at = [time for time in losses(primary) if time >= command.time]
+            if opened.end is not None or not is_harmed or not lost_at:
+                continue
+            for time, segment in seen.audited():
+                own = segment.copies.get(primary, {}).items()
+                is_behind = any(not copy.items() <= own for copy in segment.copies.values())
+                if segment.id == opened.id and time >= min(lost_at) and is_behind:
+                    return True
+    return False
+
+
+@cause
+def blank_primary(seen: Evidence) -> bool:
+    """A primary has come back without its copy, and has kept its segment."""
+    moves = seen.history.moves
+    return _is_behind_its_followers(
+        seen, lambda node: [time for time, move in moves if move == ("wipe", node)]
+    )
+
+
+@cause
+def forked_tail(seen: Evidence) -> bool:
+    """With group commit, a primary has come back without a batch that it had pushed."""
+    return seen.has_group_commit and _is_behind_its_followers(
+        seen, lambda node: seen.restarts(node, "store")
+    )
+
+
+@cause
+def low_horizon(seen: Evidence) -> bool:
+    """A restarted primary serves only as far as a follower that is behind."""
+    page, place = seen.page, seen.place
+    if seen.violation.invariant not in HIDDEN or page is None or page.error or place is None:
+        return False
+    horizon = page.ends.get(place.range, 0)
+    restarts = seen.restarts(page.node, "broker")
+    return horizon <= place.offset and any(
+        time >= min(restarts, default=time + 1)
+        and segment.end is None
+        and segment.replicas[0] == page.node
+        and segment.end_at(page.node) > place.offset
+        and any(segment.end_at(follower) == horizon for follower in segment.replicas[1:])
+        for time, segment in seen.audited()
+    )
+
+
+@cause
+def horizon_wait(seen: Evidence) -> bool:
+    """A restarted primary still waits for the read horizon of a segment that has been sealed."""
+    violation = seen.violation
+    if violation.invariant not in UNREAD or violation.error != "metadata_unavailable":
+        return False
+    return any(
+        command.about is not None
+        and command.about.replicas[0] == violation.node
+        and any(time <= command.time for time in seen.restarts(violation.node, "broker"))
+        for command, _ in seen.seals()
+    )
+
+
+# Records that no majority holds
+
+
+@cause
+def uncommitted_read(seen: Evidence) -> bool:
+    """A node has served a segment up to the end in its own seal, which had been refused."""
+    return any(
+        believed.end is not None
+        and any(
+            it.sender == page.node and it.refusal and it.about and it.about.id == real.id
+            for it in seen.commands()
+        )
+        for page, believed, real in seen.pages_past_a_seal()
+    )
+
+
+@cause
+def refusal_horizon(seen: Evidence) -> bool:
+    """A node has served an active segment up to the end that a fence had answered to a batch."""
+    refusals = [it for it in seen.history.events if it.get("error") == "sealed"]
+    return any(
+        believed.end is None
+        and any(it["node"] == page.node and it["time"] <= page.time for it in refusals)
+        for page, believed, _ in seen.pages_past_a_seal()
+    )
+
+
+@cause
+def counter_off_edge(seen: Evidence) -> bool:
+    """A node opens segments at its own counter, after a seal has cut off a primary's tail."""
+    if (seen.violation.invariant, seen.violation.error) != (UNWRITABLE, "segment_overlap"):
+        return False
+    ends = {segment.id: segment.end or 0 for _, segment in seen.seals()}
+    return any(
+        segment.id in ends and segment.end_at(node) > ends[segment.id]
+        for _, segment in seen.audited()
+        for node in segment.copies
+    )
+
+
+@cause
+def thin_tail(seen: Evidence) -> bool:
+    """A segment was sealed at an end that no majority held, and its holders are gone."""
+    violation = seen.violation
+    for _, sealed in seen.seals():
+        end = sealed.end or 0
+        holders = [node for node in sealed.replicas if sealed.end_at(node) >= end]
+        now = next((it for it in violation.audit if it.id == sealed.id), None)
+        if now is None or 2 * len(holders) > len(sealed.replicas):
+            continue
+        is_unreadable = all(now.end_at(node) < end for node in violation.looks)
+        is_blocked = (
+            violation.invariant in UNREAD and seen.place and sealed.start <= seen.place.offset
+        )
+        is_unhealed = violation.segment is not None and violation.segment.id == sealed.id
+        if is_unreadable and (is_blocked or is_unhealed):
+            return True
+    return False
+
+
+# Healing and replication
+
+
+@cause
+def first_source(seen: Evidence) -> bool:
+    """Healing replaces a dead replica only from the first live one, whose copy is short."""
+    segment = seen.violation.segment
+    if seen.violation.invariant != HEALING_RESTORES_COPIES or segment is None:
+        return False
+    live = [node for node in segment.replicas if node in seen.violation.looks]
+    is_whole = [segment.end_at(node) >= (segment.end or 0) for node in live]
+    return len(live) < seen.history.replicas and any(is_whole) and not is_whole[0]
+
+
+@cause
+def lagging_follower(seen: Evidence) -> bool:
+    """With group commit, each catch-up misses the batch that the primary has not flushed yet."""
+    violation = seen.violation
+    if not seen.has_group_commit or (violation.invariant, violation.error) != (
+        UNWRITABLE,
+        "no_quorum",
+    ):
+        return False
+    return any(
+        segment.end is None and segment.end_at(follower) == segment.end_at(segment.replicas[0]) - 1
+        for segment in violation.audit
+        for follower in segment.replicas[1:]
+        if follower in violation.looks
+    )
+
+
+@cause
+def lasting_partition(seen: Evidence) -> bool:
+    """Two nodes have taken each other for dead while they were apart, and never ask again."""
+    looks = seen.violation.looks
+    if seen.violation.invariant not in {*UNREAD, UNWRITABLE, HEALING_RESTORES_COPIES}:
+        return False
+    return seen.has_move("cut", "isolate", "hold", "mute", "freeze", "stall") and any(
+        one not in looks[other].members and other not in looks[one].members
+        for one, other in combinations(looks, 2)
+    )
+
+
+# Splits
+
+
+def _parent_ends(seen: Evidence) -> list[tuple[int, bool, str]]:
+    """Return each too early end at which a child's consumer has left the parent, and its node.
+
+    With it comes whether an empty segment begins there.
+    """
+    place = seen.place
+    if seen.violation.invariant not in SKIPPED or place is None or place.range:
+        return []
+    return [
+        (end, any(it.length == 0 and it.start == end for it in page.view), page.node)
+        for page in seen.violation.pages
+        if page.range and page.view and not page.error
+        if (end := page.ends.get(0, 0)) <= place.offset
+    ]
+
+
+@cause
+def empty_before_last(seen: Evidence) -> bool:
+    """A restarted node takes an empty segment for the parent's last, which has the same start."""
+    ends = _parent_ends(seen)
+    return any(is_empty and seen.restarts(node, "broker") for _, is_empty, node in ends)
+
+
+@cause
+def mute_ancestor(seen: Evidence) -> bool:
+    """A restarted node has not recovered the parent's end, and takes 0 for it."""
+    ends = _parent_ends(seen)
+    return any(
+        not end and not is_empty and seen.restarts(node, "broker") for end, is_empty, node in ends
+    )
+
+
+@cause
+def stale_end(seen: Evidence) -> bool:
+    """A node takes its own outdated counter for the end of the parent."""
+    ends = _parent_ends(seen)
+    return any(
+        end or not seen.restarts(node, "broker") for end, is_empty, node in ends if not is_empty
+    )
+
+
+# Settings
+
+
+def _is_undone_by_a_late_change(seen: Evidence, setting: str) -> bool:
+    change = seen.violation.change
+    if seen.violation.invariant != UNDONE or change is None or change.setting != setting:
+        return False
+    stored = seen.history.commands[-1].settings[setting]
+    return any(it.value == stored and it.is_confirmed is False for it in seen.history.changes)
+
+
+@cause
+def late_binding(seen: Evidence) -> bool:
+    """A binding that had timed out has landed after a confirmed one."""
+    return _is_undone_by_a_late_change(seen, "policy")
+
+
+@cause
+def late_message(seen: Evidence) -> bool:
+    """A commit that had timed out has landed after a confirmed one."""
+    return _is_undone_by_a_late_change(seen, "position")
+
+
+@cause
+def stale_replay(seen: Evidence) -> bool:
+    """A refresh has replayed a node's own change over a newer one from another node."""
+    if seen.violation.invariant != "a_refresh_brings_the_settings":
+        return False
+    changes, node = seen.history.changes, seen.violation.node
+    return any(
+        own.node == node != newer.node and own.setting == newer.setting
+        for own, newer in combinations(changes, 2)
+    )
+
+
+@cause
+def damaged_head(seen: Evidence) -> bool:
+    """A primary answers an empty page at a damaged record of its active segment."""
+    page, place = seen.page, seen.place
+    if seen.violation.invariant not in HIDDEN or page is None or page.error or place is None:
+        return False
+    is_damaged = any(move[:2] == ("damage-active", page.node) for _, move in seen.history.moves)
+    return is_damaged and any(
+        segment.end is None and segment.covers(place) and segment.end_at(page.node) <= place.offset
+        for segment in seen.violation.audit
+    )

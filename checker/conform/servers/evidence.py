@@ -1,0 +1,124 @@
+"""What a traced run had shown by the time of a violation, in the terms that `causes` needs."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from malachi_model.checker.conform.servers.history import (
+    Command,
+    History,
+    Page,
+    Place,
+    Segment,
+    Violation,
+)
+from malachi_model.checker.conform.servers.schedules import CONTROL_PLANE
+
+NODE_STOPS = ("crash", "restart", "blackout", "wipe")
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """A violation, and the run in which it occurred."""
+
+    violation: Violation
+    history: History
+
+    @property
+    def place(self) -> Place | None:
+        """The place of the harmed record."""
+        return self.violation.record.place if self.violation.record else None
+
+    @property
+    def page(self) -> Page | None:
+        """The last page of the harmed consumer."""
+        return self.violation.pages[-1] if self.violation.pages else None
+
+    @property
+    def has_group_commit(self) -> bool:
+        """Whether a primary pushes a batch before it has flushed it."""
+        return bool(self.history.setup.settings.get("replication_group_commit"))
+
+    def commands(self) -> list[Command]:
+        """Return the commands so far."""
+        return [it for it in self.history.commands if it.time <= self.violation.time]
+
+    def has_move(self, *names: str) -> bool:
+        """Return whether there has been a move of one of these kinds."""
+        moves = self.history.moves
+        return any(move[0] in names and time <= self.violation.time for time, move in moves)
+
+    def restarts(self, node: str | None, server: str) -> list[int]:
+        """Return the times at which a server has lost its memory."""
+        times = [
+            time
+            for time, move in self.history.moves
+            if move == ("kill", node, server) or (move[0] in NODE_STOPS and move[1] == node)
+        ]
+        boots = [it for it in self.history.events if it["kind"] == "ready" and it["node"] == node]
+        times += (event["time"] for event in boots[1:])
+        return [time for time in times if time <= self.violation.time]
+
+    def audited(self) -> Iterator[tuple[int, Segment]]:
+        """Yield each segment of the harmed range with its copies, at each time of an audit."""
+        for time, segments in self.history.audits:
+            for segment in segments:
+                if segment.range == self.violation.range:
+                    yield time, segment
+
+    def seals(self) -> Iterator[tuple[Command, Segment]]:
+        """Yield each command that has sealed a segment, and that segment with its copies then."""
+        for command in self.commands():
+            if command.about and command.about.end is None:
+                for segment in command.audit:
+                    if segment.id == command.about.id and segment.end is not None:
+                        yield command, segment
+
+    def removals(self) -> Iterator[tuple[Command, Segment]]:
+        """Yield each command that has removed a segment of the harmed range, and that segment."""
+        for command in self.commands():
+            for segment in command.removed:
+                if segment.range == self.violation.range:
+                    yield command, segment
+
+    def has_refreshed(self, node: str, after: int, before: int) -> bool:
+        """Return whether a node has certainly read the control plane between two times.
+
+        Several reads at one time have been held up, so their node may have given up on them.
+        """
+        messages = [it for it in self.history.events if it["kind"] == "message"]
+        between = [it for it in messages if after < it["time"] < before]
+        links = Counter((it["time"], it["from"], it["node"], it["label"]) for it in between)
+        return any(
+            links[time, node, CONTROL_PLANE, "query"] == 1
+            and links[time, CONTROL_PLANE, node, "query.reply"] == 1
+            for time, *_ in list(links)
+        )
+
+    def missed_removals(self) -> Iterator[tuple[str, Segment]]:
+        """Yield each node that may never have seen a segment sealed before it was removed."""
+        for removal, segment in self.removals():
+            for seal in (command for command, it in self.seals() if it.id == segment.id):
+                for node in self.history.setup.names:
+                    has_forgotten = any(it >= seal.time for it in self.restarts(node, "broker"))
+                    if not (has_forgotten or self.has_refreshed(node, seal.time, removal.time)):
+                        yield node, segment
+
+    def first_primary(self, segment: Segment) -> str:
+        """Return the primary that a segment had while it was active."""
+        listings = (it for command in self.commands() for it in command.changed)
+        return next(it for it in listings if it.id == segment.id).replicas[0]
+
+    def pages_past_a_seal(self) -> Iterator[tuple[Page, Segment, Segment]]:
+        """Yield each page that has moved the consumer past the end of the segment that served it.
+
+        Each comes with that segment as its node saw it, and as it was really sealed. Only the
+        records between those ends can be harmed.
+        """
+        sealed = {segment.id: segment for _, segment in self.seals()}
+        for page in self.violation.pages:
+            for seen in page.view if page.values else ():
+                real = sealed.get(seen.id)
+                served = seen.end or page.ends.get(seen.range, 0)
+                if real and self.place and (real.end or 0) <= self.place.offset < served:
+                    yield page, seen, real

@@ -1,0 +1,366 @@
+defmodule Scheduler.Driver do
+  @moduledoc """
+  All that the scheduler knows about Malachi: which servers a node starts, and what a client calls.
+
+  The servers' options come from `Malachi.Application`, so they are wired as in a release. This
+  module runs under the scheduler, where Malachi's private functions can be called too.
+  `Scheduler.Session` says what its public functions have to do.
+  """
+
+  alias Malachi.BrokerServer
+  alias Malachi.Cluster.{MembershipServer, ReplicationServer, RetentionCoordinator}
+  alias Scheduler.{Inside, Network, Raft}
+
+  @metadata :scheduled_metadata
+  @broker Malachi.LogBroker
+  @group "g"
+  @keyspace_bits 4
+
+  def server("broker"), do: @broker
+  def server("store"), do: Malachi.LogReplication
+  def server("membership"), do: Malachi.LogMembership
+  def server("healer"), do: Malachi.LogHealer
+  def server("retention"), do: Malachi.LogRetention
+  def server("scrubber"), do: Malachi.LogScrubber
+
+  # The control plane
+
+  def control_plane(setup) do
+    {:ok, _} = Application.ensure_all_started(:telemetry)
+
+    machines = %{
+      @metadata => Malachi.Cluster.MetadataMachine,
+      Malachi.LogPolicies => Malachi.Cluster.PolicyMachine
+    }
+
+    Raft.serve(machines, &report_command(setup, &1))
+  end
+
+  defp report_command(setup, %{cluster: @metadata, command: command, old: old, new: new} = applied) do
+    about = if tuple_size(command) > 1, do: old.segments[elem(command, 1)]
+
+    Inside.report(%{
+      kind: :command,
+      sender: applied.sender,
+      name: elem(command, 0),
+      refusal: refusal(applied.reply),
+      about: about && describe(about),
+      removed: for({id, it} <- Enum.sort(old.segments), new.segments[id] == nil, do: describe(it)),
+      changed: for({id, it} <- Enum.sort(new.segments), old.segments[id] != it, do: describe(it)),
+      settings: settings(setup.topic, new),
+      starts: for({{_, range}, it} <- new.ranges, into: %{}, do: {range, it[:logical_start] || 0})
+    })
+
+    if Inside.traced?(), do: audit(setup)
+  end
+
+  defp report_command(_setup, _of_another_cluster), do: :ok
+
+  defp settings(topic, metadata) do
+    position = metadata.committed_offsets[{@group, topic}][{topic, 0}]
+    %{policy: metadata.topics[topic][:policy], position: position && elem(position, 1)}
+  end
+
+  defp refusal({:error, reason}), do: reason_text(reason)
+  defp refusal(_reply), do: nil
+
+  # A node
+
+  def boot(setup, directory) do
+    application = Malachi.Application
+
+    defaults = [
+      log_cluster: @metadata,
+      log_nodes: setup.nodes,
+      log_data_dir: directory,
+      segment_prealloc_bytes: 0
+    ]
+
+    for {key, value} <- defaults ++ setup.settings, do: Application.put_env(:malachi, key, value)
+    :ok = application.ensure_data_format(directory)
+    flags = if setup.settings[:batch_format], do: [:batch_format], else: []
+    for flag <- flags, do: :ok = application.adopt_cluster_flag(flag)
+    Malachi.Cluster.ClusterFlagsCache.put(flags)
+
+    log_servers = [
+      {Task.Supervisor, name: Malachi.TaskSupervisor},
+      application.membership_child(setup.nodes, nil),
+      application.replication_child(),
+      application.log_broker_child(@metadata, setup.nodes, @broker, directory, nil)
+    ]
+
+    children =
+      log_servers ++
+        application.scrubber_children() ++
+        application.orphan_sweeper_children(@metadata, setup.nodes, nil) ++
+        [application.healer_child(), application.retention_child(@metadata), Malachi.ConsumeLimits]
+
+    Process.flag(:trap_exit, true)
+
+    case Supervisor.start_link(children, strategy: :one_for_one) do
+      {:ok, supervisor} ->
+        Process.register(self(), __MODULE__)
+        Inside.report(%{kind: :ready})
+
+        receive do
+          {:EXIT, ^supervisor, _reason} -> :ok
+        end
+
+      {:error, reason} ->
+        Inside.report(%{kind: :not_started, reason: Network.brief(reason)})
+    end
+
+    System.halt(1)
+  end
+
+  # Clients and operators
+
+  # The stream's own process answers, unless it has ended.
+  def request(_setup, %{"do" => "append"} = request) do
+    case Process.whereis(:open_stream) do
+      nil -> answer(request, {:error, :no_stream})
+      stream -> send(stream, {:append, request})
+    end
+  end
+
+  def request(setup, request), do: connect(setup, request, request["redirects"])
+
+  defp connect(setup, request, redirects) do
+    case attempt(setup, request) do
+      {:moved, _, [{_, {_segment, {_, node}}}]} when redirects > 0 ->
+        retry = fn -> connect(setup, request, redirects - 1) end
+        Inside.connect(node, retry) || answer(request, {:error, :connection_refused})
+
+      {:stream, range} ->
+        answer(request, {:ok, %{}})
+        hold_stream(range)
+
+      result ->
+        answer(request, result)
+    end
+  end
+
+  defp attempt(setup, request) do
+    if Process.whereis(__MODULE__), do: perform(setup.topic, request), else: {:error, :not_listening}
+  rescue
+    error in UndefinedFunctionError -> Inside.give_up(Exception.message(error))
+    error -> {:error, {:connection_crashed, error.__struct__}}
+  catch
+    :exit, _reason -> {:error, :no_answer}
+  end
+
+  defp answer(request, result) do
+    fields =
+      case result do
+        {:ok, fields} -> fields
+        {:moved, :retired, targets} -> %{children: for({{_, range}, _} <- targets, do: range)}
+        {:moved, _reason, _targets} -> %{error: "moved"}
+        {:error, reason} -> %{error: reason_text(reason)}
+      end
+
+    Inside.report(Map.merge(fields, %{kind: :answer, id: request["id"]}))
+  end
+
+  defp reason_text(reason) when is_tuple(reason), do: reason_text(elem(reason, 0))
+  defp reason_text(reason) when is_atom(reason), do: Atom.to_string(reason)
+  defp reason_text(reason), do: Network.brief(reason)
+
+  defp perform(topic, %{"do" => "create"}) do
+    with {:ok, _} <- BrokerServer.create_topic(@broker, topic, @keyspace_bits), do: {:ok, %{}}
+  end
+
+  defp perform(topic, %{"do" => "produce"} = request) do
+    range = route(topic, request["key"])
+    with {:ok, _, _, _} <- BrokerServer.open_stream(@broker, range), do: append(range, request)
+  end
+
+  defp perform(topic, %{"do" => "open"} = request) do
+    range = route(topic, request["key"])
+    with {:ok, _, _, _} <- BrokerServer.open_stream(@broker, range), do: {:stream, range}
+  end
+
+  defp perform(topic, %{"do" => "fetch", "range" => number, "cursor" => cursor}) do
+    range = {topic, number}
+    start = if cursor, do: {:position, List.to_tuple(cursor)}, else: :earliest
+
+    with {:ok, from, view, _reporter} <- BrokerServer.fetch_range(@broker, range, start, 0) do
+      case Malachi.ConsumeStreams.read_page(view, range, from, 100, 1_000_000, nil) do
+        {:ok, page, _count} ->
+          records = page.batches |> Enum.flat_map(&records(&1, page)) |> Enum.drop(page.skip)
+          {:ok, Map.merge(seen_in(view), %{records: records, cursor: Tuple.to_list(page.next)})}
+
+        {:error, reason} ->
+          {:ok, Map.put(seen_in(view), :error, reason_text(reason))}
+      end
+    end
+  end
+
+  defp perform(topic, %{"do" => "split"}) do
+    with {:ok, _, _} <- BrokerServer.split_range(@broker, {topic, 0}), do: {:ok, %{}}
+  end
+
+  # What retention asks of its node when the active segments are too old.
+  defp perform(_topic, %{"do" => "roll"}) do
+    active = for {_, %{state: :active} = it} <- Enum.sort(Raft.peek(@metadata).segments), do: it
+    :ok = BrokerServer.request_rolls(@broker, active)
+    {:ok, %{}}
+  end
+
+  defp perform(_topic, %{"do" => "sweep"}) do
+    RetentionCoordinator.run_now(Malachi.LogRetention)
+    {:ok, %{}}
+  end
+
+  defp perform(topic, %{"do" => "purge"}) do
+    point = {:before, System.system_time(:millisecond)}
+    with {:ok, _moves} <- BrokerServer.purge(@broker, topic, point), do: {:ok, %{}}
+  end
+
+  defp perform(topic, %{"do" => "bind", "value" => policy}) do
+    with :ok <- Malachi.Cluster.PolicyStore.define(policy, %{}),
+         :ok <- BrokerServer.bind_topic_policy(@broker, topic, policy) do
+      {:ok, %{}}
+    end
+  end
+
+  # The group has one member, whose generation never changes.
+  defp perform(topic, %{"do" => "commit", "value" => offset}) do
+    positions = %{{topic, 0} => {0, offset}}
+    with :ok <- BrokerServer.commit_offset(@broker, @group, topic, positions, 0), do: {:ok, %{}}
+  end
+
+  defp perform(topic, %{"do" => "refresh"}) do
+    with :ok <- BrokerServer.reconcile_now(@broker), do: perform(topic, %{"do" => "look"})
+  end
+
+  defp perform(topic, %{"do" => "look"}) do
+    members = for {_, node} <- MembershipServer.alive_members(Malachi.LogMembership), do: node
+    metadata = BrokerServer.metadata(@broker)
+    segments = for {_, it} <- Enum.sort(metadata.segments), do: describe(it)
+    {:ok, failed} = ReplicationServer.failed_segments(server("store"), Map.keys(metadata.segments))
+    failed = for {{_, range}, number} <- Enum.sort(failed), do: [range, number]
+    look = %{members: Enum.sort(members), segments: segments, failed: failed}
+    {:ok, Map.put(look, :settings, settings(topic, metadata))}
+  end
+
+  # A client asks the control plane for its routes.
+  defp route(topic, key) do
+    position = Malachi.Keyspace.position_of(key, 2 ** @keyspace_bits)
+
+    Enum.find_value(Raft.peek(@metadata).ranges, {topic, 0}, fn {id, range} ->
+      if range.state == :active and position >= range.key_start and position < range.key_end, do: id
+    end)
+  end
+
+  defp append(range, %{"key" => key, "values" => values, "ttl" => ttl}) do
+    headers = if ttl, do: [{"malachi-ttl-ms", Integer.to_string(ttl)}], else: []
+    records = for value <- values, do: Malachi.Log.Record.new(value, key: key, headers: headers)
+
+    with {:ok, placements} <- BrokerServer.append(@broker, range, records) do
+      [{{_, number}, {first, _last}}] = Map.to_list(placements)
+      {:ok, %{range: number, offset: first}}
+    end
+  end
+
+  # A node has one stream that stays open, until the broker moves it or ends.
+  defp hold_stream(range) do
+    if Process.whereis(:open_stream) == nil do
+      Process.register(self(), :open_stream)
+      Process.monitor(@broker)
+      serve_stream(range)
+    end
+  end
+
+  defp serve_stream(range) do
+    receive do
+      {:append, request} ->
+        answer(request, append(range, request))
+        serve_stream(range)
+
+      _moved_or_down ->
+        :ok
+    end
+  end
+
+  # What the node believed when it served a page. It tells the known bugs apart.
+  defp seen_in(view) do
+    segments = view.segments |> Enum.sort() |> Enum.flat_map(&elem(&1, 1)) |> Enum.map(&describe/1)
+    %{segments: segments, ends: Map.new(view.ends, fn {{_, range}, last} -> {range, last} end)}
+  end
+
+  # Each is `[source, offset, value]`. The source counts the ancestors of the range that holds it.
+  defp records({nil, batch}, _page) do
+    for {{source, offset}, record, _} <- decode(batch, :positioned), do: [source, offset, record.value]
+  end
+
+  defp records({base, batch}, page) do
+    for {{record, _}, offset} <- Enum.with_index(decode(batch, :plain), base) do
+      [page.source, offset, record.value]
+    end
+  end
+
+  defp decode(batch, layout) do
+    options = [max_inflated_bytes: 1_000_000, layout: layout]
+    {:ok, entries} = Malachi.Wire.Batch.decode(IO.iodata_to_binary(batch), options)
+    entries
+  end
+
+  # The disks
+
+  def audit(setup) do
+    segments =
+      for {id, segment} <- Enum.sort(Raft.peek(@metadata).segments) do
+        copies =
+          for node <- setup.nodes,
+              directory = Malachi.Storage.Layout.segment_directory("#{setup.root}/#{node}", id),
+              {:ok, names} <- [File.ls(directory)],
+              into: %{} do
+            files = for name <- Enum.sort(names), do: {name, File.read!("#{directory}/#{name}")}
+            {node, stored(files, segment.start_offset, "#{setup.root}/audit")}
+          end
+
+        Map.put(describe(segment), :copies, copies)
+      end
+
+    Inside.report(%{kind: :audit, segments: segments})
+  end
+
+  # A recovery may write, so it gets a copy of the files. That is slow, so its result is kept.
+  defp stored(files, offset, scratch) do
+    with nil <- Inside.get({files, offset}, nil) do
+      File.mkdir!(scratch)
+      for {name, content} <- files, do: File.write!("#{scratch}/#{name}", content)
+
+      records =
+        case Malachi.Log.recover(scratch, base_offset: offset) do
+          {:ok, log} -> read_all(log, offset)
+          {:error, _unreadable} -> []
+        end
+
+      File.rm_rf!(scratch)
+      Inside.put({files, offset}, records)
+      records
+    end
+  end
+
+  defp read_all(log, offset) do
+    case Malachi.Log.read(log, offset, 1000) do
+      {:ok, [_ | _] = records} ->
+        Enum.map(records, &[&1.offset, &1.value]) ++ read_all(log, List.last(records).offset + 1)
+
+      _end ->
+        Malachi.Log.close(log)
+        []
+    end
+  end
+
+  defp describe(%{id: {{_, range}, number}} = segment) do
+    %{
+      range: range,
+      number: number,
+      start: segment.start_offset,
+      length: segment.length,
+      replicas: Enum.map(segment.replica_set, &elem(&1, 1))
+    }
+  end
+end

@@ -1,0 +1,264 @@
+# What rewritten code calls in place of the VM. Each function has the contract of its namesake.
+
+defmodule Scheduler.StandIn.Erlang do
+  @moduledoc false
+  import Kernel,
+    except: [
+      apply: 3,
+      node: 0,
+      node: 1,
+      send: 2,
+      spawn: 1,
+      spawn: 3,
+      spawn_link: 1,
+      spawn_link: 3,
+      spawn_monitor: 1,
+      spawn_monitor: 3
+    ]
+
+  import Scheduler.Inside, only: [request: 1]
+  alias Scheduler.{Calls, Clock, Inside, Loader}
+
+  @epoch_ms 1_800_000_000_000
+
+  def apply(module, name, arguments) do
+    case Calls.target(module, name, length(arguments)) do
+      :escape -> Inside.escape(module, name, arguments)
+      target -> :erlang.apply(target, name, arguments)
+    end
+  end
+
+  def make_fun(module, name, arity) do
+    case Calls.target(module, name, arity) do
+      :escape -> escaping_fun(module, name, arity)
+      target -> :erlang.make_fun(target, name, arity)
+    end
+  end
+
+  # Code may capture a function that it never calls, such as the default of an option.
+  for arity <- 0..8 do
+    arguments = Macro.generate_arguments(arity, __MODULE__)
+
+    defp escaping_fun(module, name, unquote(arity)) do
+      fn unquote_splicing(arguments) -> Inside.escape(module, name, unquote(arguments)) end
+    end
+  end
+
+  def function_exported(module, name, arity) do
+    target = Calls.target(module, name, arity)
+    Loader.load(target)
+    :erlang.function_exported(target, name, arity)
+  end
+
+  def node, do: Inside.here()
+  def node(pid) when is_pid(pid), do: request({:node, pid})
+  def node(_reference), do: Inside.here()
+  def nodes, do: request(:nodes)
+  def halt(_status \\ 0, _options \\ []), do: request(:halt)
+
+  def send(to, message) do
+    request({:send, to, message})
+    message
+  end
+
+  def send(to, message, _options), do: request({:send, to, message})
+
+  def spawn(fun), do: spawn_opt(fun, [])
+  def spawn(module, name, arguments), do: spawn_opt(module, name, arguments, [])
+  def spawn_link(fun), do: spawn_opt(fun, [:link])
+  def spawn_link(module, name, arguments), do: spawn_opt(module, name, arguments, [:link])
+  def spawn_monitor(fun), do: spawn_opt(fun, [:monitor])
+  def spawn_monitor(module, name, arguments), do: spawn_opt(module, name, arguments, [:monitor])
+
+  def spawn_opt(module, name, arguments, options) when is_list(arguments) do
+    spawn_opt(fn -> apply(module, name, arguments) end, options)
+  end
+
+  def spawn_opt(fun, options) do
+    pid = request({:spawn, Inside.here(), fun})
+    if :link in options, do: link(pid)
+
+    case :proplists.get_value(:monitor, options) do
+      :undefined -> pid
+      true -> {pid, monitor(:process, pid)}
+      monitor_options -> {pid, monitor(:process, pid, monitor_options)}
+    end
+  end
+
+  def link(pid), do: request({:link, pid})
+  def unlink(pid), do: request({:unlink, pid})
+  def exit(pid, reason), do: request({:exit, pid, reason})
+
+  def monitor(kind, target, options \\ [])
+  def monitor(:process, target, options), do: request({:monitor, target, options})
+  def monitor(kind, target, _options), do: Inside.escape(:erlang, :monitor, [kind, target])
+
+  def demonitor(reference, options \\ []) do
+    found? = request({:demonitor, reference})
+
+    if :flush in options do
+      receive do
+        {_, ^reference, _, _, _} -> :ok
+      after
+        0 -> :ok
+      end
+    end
+
+    found? or :info not in options
+  end
+
+  def unquote(:alias)(options \\ []) do
+    request({:alias, if(:reply in options, do: :reply, else: :explicit_unalias)})
+  end
+
+  def unalias(reference), do: request({:unalias, reference})
+
+  def register(name, pid), do: request({:register, name, pid})
+  def unregister(name), do: request({:unregister, name})
+  def whereis(name), do: request({:whereis, name})
+
+  def process_info(pid, :registered_name) do
+    case request({:name, pid}) do
+      :dead -> :undefined
+      {:ok, nil} -> []
+      {:ok, name} -> {:registered_name, name}
+    end
+  end
+
+  def process_info(pid, item), do: :erlang.process_info(pid, item)
+
+  def hibernate, do: Inside.await(fn _ -> true end, :infinity)
+
+  def hibernate(module, name, arguments) do
+    hibernate()
+    apply(module, name, arguments)
+    Kernel.exit(:normal)
+  end
+
+  def send_after(time, to, message, options \\ []) do
+    request({:timer, due(time, options), make_ref(), to, message})
+  end
+
+  def start_timer(time, to, message, options \\ []) do
+    reference = make_ref()
+    request({:timer, due(time, options), reference, to, {:timeout, reference, message}})
+  end
+
+  defp due(time, options), do: if(options[:abs], do: time, else: Clock.now() + time)
+
+  def read_timer(reference), do: request({:read_timer, reference})
+
+  def cancel_timer(reference, options \\ []) do
+    left = request({:cancel_timer, reference})
+
+    cond do
+      options[:info] == false -> :ok
+      options[:async] -> request({:send, self(), {:cancel_timer, reference, left}})
+      true -> left
+    end
+  end
+
+  def monotonic_time(unit \\ :native), do: convert(Clock.now(), unit)
+  def system_time(unit \\ :native), do: convert(@epoch_ms + Clock.now(), unit)
+  def time_offset(unit \\ :native), do: convert(@epoch_ms, unit)
+  defp convert(ms, unit), do: :erlang.convert_time_unit(ms, :millisecond, unit)
+
+  def unique_integer(_options \\ []) do
+    number = Inside.get(:unique_integer, 0) + 1
+    Inside.put(:unique_integer, number)
+    number
+  end
+end
+
+defmodule Scheduler.StandIn.Os do
+  @moduledoc false
+  defdelegate system_time(unit \\ :native), to: Scheduler.StandIn.Erlang
+end
+
+defmodule Scheduler.StandIn.DateTime do
+  @moduledoc false
+  def utc_now do
+    DateTime.from_unix!(Scheduler.StandIn.Erlang.system_time(:microsecond), :microsecond)
+  end
+end
+
+defmodule Scheduler.StandIn.Timer do
+  @moduledoc false
+  def sleep(time), do: Scheduler.Inside.await(fn _ -> false end, time)
+
+  def tc(fun) do
+    start = Scheduler.Clock.now()
+    result = fun.()
+    {1000 * (Scheduler.Clock.now() - start), result}
+  end
+end
+
+defmodule Scheduler.StandIn.Global do
+  @moduledoc false
+  alias Scheduler.{Clock, Inside}
+
+  # A lock on one node needs no lock here, as long as nothing else runs while it is held.
+  def trans(id, fun, nodes, _retries \\ :infinity) do
+    if nodes != [Inside.here()], do: Inside.escape(:global, :trans, [id, fun, nodes])
+    start = Clock.now()
+    result = fun.()
+    if Clock.now() != start, do: Inside.give_up("a process waits while it holds a :global lock")
+    result
+  end
+end
+
+defmodule Scheduler.StandIn.Crypto do
+  @moduledoc false
+  def strong_rand_bytes(count), do: :rand.bytes(count)
+end
+
+defmodule Scheduler.StandIn.PersistentTerm do
+  @moduledoc false
+  alias Scheduler.Inside
+
+  def put(key, value), do: Inside.put({:term, key}, value)
+  def erase(key), do: Inside.erase({:term, key})
+  def get(key, default), do: Inside.get({:term, key}, default)
+
+  def get(key) do
+    case Inside.fetch({:term, key}) do
+      {:ok, value} -> value
+      :error -> :erlang.error(:badarg)
+    end
+  end
+end
+
+defmodule Scheduler.StandIn.Application do
+  @moduledoc false
+  alias Scheduler.Inside
+
+  def put_env(application, key, value), do: Inside.put({:env, application, key}, value)
+  def get_env(application, key, default \\ nil), do: Inside.get({:env, application, key}, default)
+  def fetch_env(application, key), do: Inside.fetch({:env, application, key})
+
+  def fetch_env!(application, key) do
+    case fetch_env(application, key) do
+      {:ok, value} -> value
+      :error -> Inside.give_up("the driver does not set #{inspect(key)} of #{inspect(application)}")
+    end
+  end
+end
+
+defmodule Scheduler.StandIn.Environment do
+  @moduledoc false
+  defdelegate get_env(application, key, default), to: Scheduler.StandIn.Application
+
+  def get_env(application, key) do
+    with :error <- Scheduler.StandIn.Application.fetch_env(application, key), do: :undefined
+  end
+end
+
+defmodule Scheduler.StandIn.Code do
+  @moduledoc false
+  def ensure_loaded?(module), do: match?({:module, _}, ensure_loaded(module))
+
+  def ensure_loaded(module) do
+    Scheduler.Loader.load(module)
+    Code.ensure_loaded(module)
+  end
+end

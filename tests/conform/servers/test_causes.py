@@ -1,0 +1,174 @@
+"""How histories are judged, and that a known bug excuses a violation only with its own cause."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.conform.servers import judging
+from malachi_model.checker.conform.servers.causes import causes_of
+from malachi_model.checker.conform.servers.history import (
+    Change,
+    Command,
+    Consumer,
+    History,
+    Look,
+    Page,
+    Place,
+    Record,
+    Removal,
+    Segment,
+    Violation,
+)
+from malachi_model.checker.conform.servers.schedules import Setup
+from malachi_model.reference.machine import invariants
+
+NODES = ("n1", "n2", "n3")
+ALL_ALIVE = dict.fromkeys(NODES, Look(NODES, ()))
+
+
+def segment(*ends, length=None, number=0, start=0):
+    """A segment on n1, n2 and n3, whose copies end at `ends`."""
+    copies = {
+        node: {offset: f"rec-{offset + 1}" for offset in range(start, end)}
+        for node, end in zip(NODES, ends, strict=False)
+    }
+    return Segment(0, number, start, length, NODES, copies)
+
+
+def record(number, offset):
+    return Record(f"rec-{number}", "a", 0, (), False, Place(0, offset), "n1")
+
+
+def history_of(*happenings, **fields):
+    """A history of moves, audits and commands, one each millisecond."""
+    history = History(Setup(), **fields)
+    for time, happening in enumerate(happenings):
+        match happening:
+            case str():
+                history.moves.append((time, tuple(happening.split())))
+            case Segment():
+                history.audits.append((time, (happening,)))
+            case Command():
+                history.commands.append(replace(happening, time=time))
+                history.audits.append((time, happening.audit))
+    return history
+
+
+def opening(opened):
+    return Command(0, "n1", "register_segment", None, None, (opened,), (), {}, (opened,))
+
+
+def seal(sealed):
+    active = replace(sealed, length=None)
+    return Command(0, "n1", "seal_segment", None, active, (sealed,), (), {}, (sealed,))
+
+
+def removal(sealed):
+    return Command(0, "n1", "delete_segment", None, sealed, (), (sealed,), {})
+
+
+def violation(invariant, **fields):
+    return Violation(invariant, "harm", 99, 0, **{"looks": ALL_ALIVE, **fields})
+
+
+def hidden(horizon):
+    page = Page(99, "n1", 0, (), None, (segment(),), {0: horizon})
+    return violation("consumer_catches_up", record=record(2, 1), pages=(page,))
+
+
+def unwritable(error, **fields):
+    return violation("produce_succeeds", node="n2", error=error, **fields)
+
+
+SPLIT = {"n1": Look(("n1",), ()), "n2": Look(("n2", "n3"), ())}
+LIVE = {node: ALL_ALIVE[node] for node in ("n2", "n3")}
+SEALED = segment(1, 1, 1, length=1)
+REUSED = violation("offsets_are_unique", record=record(1, 0))
+
+
+def unhealed(*ends):
+    short = segment(*ends, length=2)
+    return violation("healing_restores_copies", segment=short, looks=LIVE, audit=(short,))
+
+
+CASES = {
+    "low-horizon": (hidden(1), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], ["low-horizon"]),
+    "no restart": (hidden(1), [segment(2, 2, 1), "restart n2", segment(2, 2, 1)], []),
+    "no follower behind": (hidden(1), [segment(2, 2, 2), "restart n1", segment(2, 2, 2)], []),
+    "below every follower": (hidden(0), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], []),
+    "lasting-partition": (unwritable("x", looks=SPLIT), ["isolate n1"], ["lasting-partition"]),
+    "split without a cut": (unwritable("x", looks=SPLIT), ["restart n1"], []),
+    "cut without a split": (unwritable("x"), ["isolate n1"], []),
+    "counter-off-edge": (
+        unwritable("segment_overlap"),
+        [seal(segment(2, 1, 1, length=1))],
+        ["counter-off-edge"],
+    ),
+    "no tail was cut": (unwritable("segment_overlap"), [seal(SEALED)], []),
+    "another error": (unwritable("no_quorum"), [seal(segment(2, 1, 1, length=1))], []),
+    "expired-range": (
+        REUSED,
+        [opening(segment()), removal(SEALED), "restart n1", opening(segment())],
+        ["expired-range"],
+    ),
+    "opened at the edge": (
+        REUSED,
+        [opening(segment()), removal(SEALED), "restart n1", opening(segment(number=1, start=1))],
+        [],
+    ),
+    "first-source": (unhealed(2, 1, 2), [seal(segment(2, 1, 2, length=2))], ["first-source"]),
+    "a whole source": (unhealed(2, 2, 1), [seal(segment(2, 2, 1, length=2))], []),
+    "thin-tail": (
+        unhealed(2, 1, 1),
+        [seal(segment(2, 1, 1, length=2))],
+        ["thin-tail"],
+    ),
+    "a crash": (violation("servers_stay_up", looks=SPLIT), ["isolate n1"], []),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_violation_needs_the_trigger_and_the_harm_of_a_bug(name):
+    found, happenings, expected = CASES[name]
+
+    assert causes_of(found, history_of(*happenings)) == expected
+
+
+@pytest.mark.parametrize(("is_confirmed", "expected"), [(False, ["late-binding"]), (True, [])])
+def test_only_a_binding_that_had_failed_may_undo_a_newer_one(is_confirmed, expected):
+    changes = [Change("policy", "p001", "n2", is_confirmed), Change("policy", "p002", "n1", True)]
+    landing = replace(removal(SEALED), removed=(), settings={"policy": "p001", "position": None})
+    history = history_of(landing, changes=changes)
+
+    ((undone, _),) = judging.undone_changes(history)
+
+    assert undone is changes[1]
+    assert causes_of(violation("confirmed_settings_stay", change=undone), history) == expected
+
+
+def not_durable(history):
+    state = judging.with_disks(judging.state_of(history, Consumer("c")), history)
+    found = judging.violations(invariants.acknowledged_is_durable, state, history)
+    return sorted(harmed.value for harmed, _ in found)
+
+
+def test_each_record_that_violates_an_invariant_is_a_violation_of_its_own():
+    records = {it.value: it for it in (record(1, 0), record(2, 1), record(3, 2))}
+
+    assert not_durable(history_of(segment(3, 1, 1), records=records)) == ["rec-2", "rec-3"]
+
+
+def test_a_bad_disk_counts_with_what_it_had():
+    records = {"rec-1": record(1, 0)}
+    spoiled = (segment(1),)
+
+    assert not_durable(history_of(segment(0, 1, 0), records=records, spoiled=spoiled)) == []
+    assert not_durable(history_of(segment(0, 0, 0), records=records, spoiled=spoiled)) == ["rec-1"]
+
+
+def test_a_later_record_at_a_removed_offset_has_not_expired():
+    records = {it.value: it for it in (record(1, 0), record(2, 0))}
+
+    history = history_of(records=records, removals=[Removal(0, range(1), sent=1)])
+
+    assert history.expired() == {"rec-1"}

@@ -1,0 +1,34 @@
+"""The stored schedules on Malachi itself, for whoever has a compiled checkout of v0.30.0."""
+
+import os
+
+import pytest
+
+from malachi_model import check_servers
+
+CHECKOUT = os.environ.get("MALACHI_CHECKOUT")
+
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif(not CHECKOUT, reason="MALACHI_CHECKOUT names no compiled v0.30.0"),
+]
+
+
+def test_each_stored_schedule_shows_its_bug_and_its_control_does_not():
+    result = check_servers(CHECKOUT, runs=100)
+
+    stored = result.as_json()["stored"]
+    assert result, str(result)
+    assert [it["name"] for it in stored if not it["shown"] or it["shown_by_control"]] == []
+
+
+def test_a_bug_that_is_only_said_to_be_fixed_fails():
+    result = check_servers(CHECKOUT, runs=0, fixed=["blank-primary"], shrink=False)
+
+    assert result.as_json()["failure"]["fixed_bugs"] == ["blank-primary"]
+
+
+def test_the_servers_follow_walks_of_the_machine():
+    result = check_servers(CHECKOUT, walks=50)
+
+    assert result, str(result)
