@@ -23,7 +23,7 @@ from malachi_model.checker.model.malachi.calls.operations import wrap_operation
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import local_fixes, reading
-from malachi_model.reference.releases import NEWEST
+from malachi_model.reference.releases import NEWEST, OLDEST
 from malachi_model.reference.repair_table import DROPPING, REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.spec.replies import Refusal
@@ -91,8 +91,9 @@ def test_open_bugs_fail_only_the_documented_protocol(conform):
 @pytest.mark.parametrize("rule_id", WRAPPERS_OF_RULE)
 def test_a_lost_rule_fails_by_its_replies_and_is_named(conform, rule_id):
     own = [name for name, scenario in todays_scenarios().items() if rule_id in scenario.rule_ids]
-    frontend = todays_adapter(Today(release=NEWEST).without(rule_id))
-    code, report = conform(frontend, "--level=L1", only=own, protocol=NEWEST.version)
+    release = NEWEST if own[0].startswith("today-v030-") else OLDEST
+    frontend = todays_adapter(Today(release=release).without(rule_id))
+    code, report = conform(frontend, "--level=L1", only=own, protocol=release.version)
 
     assert code == Exit.BROKEN
     assert {*re.findall(r"((?:TDY|REP)-\d+):", report)} == {rule_id}
