@@ -21,6 +21,8 @@ from malachi_model.checker.model.malachi.cluster.state import (
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.releases import NAMED
+from malachi_model.reference.releases.v0_30_0.opening import replica_floor
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
@@ -82,6 +84,7 @@ class Situation:
         callers: Callers = Callers(),  # noqa: B008 - it is frozen
         positions: Sequence[tuple[int, int]] = (),
         has_full_sets: bool = False,
+        release: str = "",
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
         self.down, self.used, self.is_random_run = around.down, used, is_random_run
@@ -91,6 +94,16 @@ class Situation:
         """The source and the offset of each commit in turn, if a run has drawn them."""
         self.has_full_sets = has_full_sets
         """Whether a new segment gets all of its replicas, even if some are down (REP-25)."""
+        self.release = release
+
+    @property
+    def fewest_live(self) -> int:
+        """How many brokers have to be up for a new segment to take a batch."""
+        options = self.setup.options
+        if self.has_full_sets:  # [REP-25] a full set needs a majority
+            return options.replication_factor // 2 + 1
+        has_floor = self.release and NAMED[self.release].has("v0.30.0")  # [TDY-28]
+        return replica_floor(options) if has_floor else 1
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:
         """Return `many` in a random run, and `few` in the open search."""

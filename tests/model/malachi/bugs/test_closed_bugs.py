@@ -135,3 +135,15 @@ def test_the_exunit_tests_of_closed_cases_have_to_pass_in_the_release_with_the_f
     assert {"F60", "F6", "F52"} <= required_tests(NO_FIXES)
     assert "F8" not in required_tests(NO_FIXES)
     assert not required_tests(NO_FIXES.on(OLDEST))
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "1: b1 stops at once; 2: b2 stops at once",
+        "1: f1 hears that the brokers are b1; 2: f1 produces a0 at once",
+    ],
+    ids=["they are down", "they seem to be"],
+)
+def test_the_fix_of_short_set_may_refuse_a_produce_without_two_of_three_brokers(steps):
+    assert run(["check", f"run:brokers=3,replicas=3,callers=today,steps={steps}"]) == 0

@@ -40,6 +40,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
 from malachi_model.reference import calling
 from malachi_model.reference.controlplane import ranges_of
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
+from malachi_model.reference.releases.v0_30_0.opening import TOO_FEW_REPLICAS, replica_floor
 from malachi_model.reference.rolling import is_sealed
 from malachi_model.reference.store import NO_QUORUM, Log
 from malachi_model.reference.vnodes import metadata_of
@@ -499,6 +500,9 @@ def _fail_produce(
         # An operator may have sealed or deleted the topic while the produce waited for a fence.
         listed = ranges_of(metadata_of(cluster.control, request.topic), request.topic)
         is_overlapped |= not any(block.state is State.ACTIVE for _, block in listed)
+    if reply == TOO_FEW_REPLICAS:
+        # [TDY-28] The frontend was told that most brokers are down, even if they are not.
+        is_overlapped |= len(cluster.front.options.brokers) < replica_floor(cluster.setup.options)
     unplaced = request.topic if isinstance(reply, InsufficientDomains) else None
     error = error_of(reply)
     cluster.report(

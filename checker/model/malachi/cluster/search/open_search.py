@@ -195,7 +195,13 @@ class OpenSpace(Space):
         control, disks, down = map(self.stepper.values.__getitem__, _seen(node.numbers))
         setup, is_full = self.stepper.setup, self.stepper.rules.keep_sets_full is not None
         return Situation(
-            setup, control, disks, Surroundings(down=down), used, has_full_sets=is_full
+            setup,
+            control,
+            disks,
+            Surroundings(down=down),
+            used,
+            has_full_sets=is_full,
+            release=self.stepper.rules.release,
         )
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:

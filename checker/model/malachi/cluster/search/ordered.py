@@ -247,6 +247,7 @@ class OrderedSpace(OpenSpace):
             is_random_run=True,
             callers=callers,
             has_full_sets=self.stepper.rules.keep_sets_full is not None,
+            release=self.stepper.rules.release,
         )
         return self._audit_from_lines(tuple(audit_lines(now)))
 
