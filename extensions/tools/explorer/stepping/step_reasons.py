@@ -13,7 +13,7 @@ from malachi_model.checker.support.wording import listed
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
 from malachi_model.spec.replies import Refusal
-from malachi_model.spec.vocabulary import Dispatch
+from malachi_model.spec.vocabulary import Broker, Dispatch
 
 REJECTIONS = {
     "redirect": "Another node serves this range, so the client is redirected.",
@@ -72,7 +72,7 @@ def _why_fenced(before: State, step: Step) -> str:
     """Say if a batch has met a fenced copy. A follower's refusal is lost in its primary's."""
     actor = actor_of(before, step)
     for batch in (it for it in step.arguments if isinstance(it, Dispatch)):
-        if (log := before.copies(batch.segment_id).get(actor)) and log.fenced:
+        if (log := before.copies(batch.segment_id).get(Broker(actor))) and log.fenced:
             return f"{actor} refuses the batch, as its copy of {brief(batch.segment_id)} is fenced."
     return ""
 
