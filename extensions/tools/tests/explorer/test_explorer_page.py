@@ -129,8 +129,9 @@ def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, 
         page.evaluate("queue")
         for task in lesson.tasks:
             assert is_in_reach(page.locator("#guide h2 + p")), task.text
-            tap(page, page.locator("#choices button", has_text=task.step).first)
-            assert text(page, "#now").endswith(task.step)
+            label = re.sub(r"^\d+: ", "", task.step)  # the page numbers the steps itself
+            tap(page, page.locator("#choices button", has_text=label).first)
+            assert text(page, "#now").endswith(label)
 
 
 @pytest.mark.long
