@@ -25,6 +25,8 @@ pytestmark = pytest.mark.slow
 
 ONE = "machine-repaired:produce=1,frontends=1"
 TODAY = "machine:produce=1,consume=1,frontends=1,callers=today"
+OWN_BATCHES = "--data symbolic --without new_record_is_read"
+"""That invariant adds a batch at rest, with which smaller numbers may do the harm."""
 IMPORTS = """from dataclasses import replace
 from malachi_model.reference.machine.state import ROOT
 from malachi_model.spec.vocabulary import SegmentId
@@ -82,7 +84,7 @@ def searched(check, budget, code, symbolic="--data symbolic"):
 )
 @pytest.mark.long_except(every=5)
 def test_a_harmful_comparison_is_broken_just_above_its_limit(check, budget, code, above, limit):
-    exit_code, scope = searched(check, budget, code.format(limit))
+    exit_code, scope = searched(check, budget, code.format(limit), OWN_BATCHES)
 
     found = scope["unknowns"]
     if limit >= 2**31:  # one batch can then fill a segment, and the next begins at its end
@@ -217,7 +219,8 @@ def test_pinned_unknowns_give_the_verdict_of_the_concrete_budget(budget, batch, 
 def test_each_batch_has_a_size_of_its_own(check):
     code = dropping("len(log.records) == 7 and len(records) == 3")
 
-    exit_code, scope = searched(check, "machine:produce=2,frontends=1,replicas=1,start=0", code)
+    budget = "machine:produce=2,frontends=1,replicas=1,start=0"
+    exit_code, scope = searched(check, budget, code, OWN_BATCHES)
 
     numbers = scope["unknowns"]["numbers"]
     assert exit_code == BROKEN
@@ -249,7 +252,7 @@ def test_two_messages_are_one_if_their_numbers_happen_to_be_equal(check):
         "TO_FRONTENDS = [note]\n"
     )
 
-    exit_code, scope = searched(check, f"{ONE},batch=1", code)
+    exit_code, scope = searched(check, f"{ONE},batch=1", code, OWN_BATCHES)
 
     assert (exit_code, scope["unknowns"]["numbers"]) == (BROKEN, {"start": 77})
 
