@@ -1,5 +1,6 @@
 """`malachi-model findings --exunit`: writes counterexamples as tests for Malachi."""
 
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from shlex import quote
@@ -27,7 +28,7 @@ from malachi_model.checker.tools.known_bugs.findings_searches import (
     require_pass,
     search_for_tests,
 )
-from malachi_model.reference.releases import NEWEST
+from malachi_model.reference.releases import NEWEST, release_for
 
 
 def write_exunit_tests(
@@ -51,10 +52,20 @@ def write_exunit_tests(
         write_failing_tests(files, folder)
         list_exunit_tests(statuses, runs, folder)
     else:
+        fixed = for_checkout(fixed, config.parent)
         write_tests_of_fixes(files, folder, fixed, config)
         list_tests_of_fixes(runs, folder, fixed, config)
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
     return Exit.OK
+
+
+def for_checkout(fixed: DeclaredFixes, checkout: Path) -> DeclaredFixes:
+    """Return the setting for an older release, if the checkout's `mix.exs` has its version."""
+    project = checkout / "mix.exs"
+    text = project.read_text("utf-8", "replace") if project.is_file() else ""
+    version = re.search(r'(?:@version|version:) "(\d[^"]*)"', text)
+    release = release_for(version[1]) if version else fixed.release
+    return fixed.on(release) if fixed.release.has(release.version) else fixed
 
 
 def differs(path: Path, text: str) -> bool:

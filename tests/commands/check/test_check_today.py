@@ -15,7 +15,7 @@ import pytest
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, OPEN_BUGS
 from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
 from malachi_model.checker.model.malachi.calls.rules import with_changes
@@ -36,8 +36,9 @@ from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY
+from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY, protocol_of_release
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged
 from testbed.checkouts import ROOT, Checkout
@@ -168,8 +169,10 @@ RARE_HARMS = {
 
 @pytest.mark.parametrize(("bug", "invariant"), RARE_HARMS)
 def test_a_rare_harm_of_a_bug_is_known_and_ends_with_its_repairs(bug, invariant):
-    script = script_named(f"run:callers=today,messages=apart,{RARE_HARMS[bug, invariant]}")
-    sampler = TODAY.sampler()
+    release = BUGS[bug].last_release
+    settings = f"callers={release.version},messages=apart"
+    script = script_named(f"run:{settings},{RARE_HARMS[bug, invariant]}")
+    sampler = protocol_of_release(release).sampler()
 
     player = sampler.new_player(0, script).play_script()
 
@@ -221,9 +224,9 @@ def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, co
 
 @pytest.mark.slow
 def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(monkeypatch, capsys):
-    """The scope shows expired-range and refused-command, and the runs add only low-horizon.
+    """The scope shows expired-range, and the runs add only low-horizon.
 
-    No client can trigger recreated-topic, so it is not among Malachi's bugs.
+    Malachi has fixed recreated-topic, so it is not among its bugs.
     """
     in_runs = Counter(["expired-range", "low-horizon", "recreated-topic"])
     monkeypatch.setattr(
@@ -234,7 +237,7 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
 
     assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
 
-    assert f"3 of {len(BUGS) - 1} modelled bugs" in capsys.readouterr().out
+    assert f"2 of {len(OPEN_BUGS)} modelled bugs" in capsys.readouterr().out
 
 
 def run_of(case):
@@ -259,10 +262,11 @@ def run_of(case):
 )
 def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(bug, name, capsys):
     """The run is harmless with the bug's fix, and then triggers no excuse for it either."""
-    sampler, script = TODAY.sampler(), script_named(name)
+    script = script_named(name)
+    sampler = protocol_of_release(script.release).sampler()
 
     player = TracedPlayer(script, sampler.rules).play_script()
-    fixed = TracedPlayer(script, todays_rules_with({bug})).play_script()
+    fixed = TracedPlayer(script, todays_rules_with({bug}, release=script.release)).play_script()
 
     blamed = {sampler.tolerance.protocol_bug_of(it, player.history.holes) for it in player.broken}
     assert blamed == {bug}
@@ -299,11 +303,10 @@ def test_a_stale_head_violates_the_rules_of_a_refresh_only_without_its_fix():
     assert not fixed.doubted | fixed.broken
 
 
-def test_each_bug_has_a_case_unless_it_harms_no_client_or_is_outside_the_model():
-    assert {bug.name for bug in BUGS.values() if not cases_of(bug)} == {
-        "expired-fence",
-        "stale-ring",
-    }
+def test_each_bug_has_a_case_or_a_budget_unless_it_harms_no_client_or_is_outside_the_model():
+    lacking = {name for name, bug in BUGS.items() if not (cases_of(bug) or budget_showing(name))}
+
+    assert lacking == {"expired-fence", "stale-ring"}
 
 
 def test_each_bug_of_the_code_has_a_detector_and_a_list_of_invariants():

@@ -148,7 +148,7 @@ def test_the_repair_of_one_bug_leaves_the_others_open(outcomes):
 def test_a_step_that_is_made_passes_the_tests_that_its_declaration_requires(outcomes, step):
     passed = {name for name, outcome in outcomes[MADE[step]].items() if outcome == "passed"}
 
-    assert required_tests(read_fixes(step.fixed, Path())) <= passed
+    assert required_tests(read_fixes(step.fixed, Path(), OLDEST)) <= passed
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_a_step_that_is_made_passes_the_tests_that_its_declaration_requires(outc
     ],
 )
 def test_a_fix_requires_its_tests_unless_they_imitate_its_code(entry, required):
-    assert required_tests(read_fixes([entry], Path())) == required
+    assert required_tests(read_fixes([entry], Path(), OLDEST)) == required
 
 
 @needs_elixir
@@ -206,6 +206,18 @@ def test_the_tests_follow_fixed_and_keep_an_adapted_file(tmp_path, monkeypatch, 
     assert run(write) == 0
     assert not of_server.exists()
     assert Path(HELPER).read_text() == "mine"
+
+
+@pytest.mark.parametrize(("version", "is_skipped"), [("0.27.0", True), ("0.30.0", False)])
+def test_the_test_of_a_closed_bug_is_skipped_only_in_an_older_checkout(
+    version, is_skipped, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    Path("malachi-conform.toml").write_text("fixed = []")
+    Path("mix.exs").write_text(PROJECT.replace("0.0.0", version))
+
+    assert run(["findings", "F60", "--exunit", "."]) == 0
+    assert ("F60" in Path("fixed_helper.exs").read_text()) == is_skipped
 
 
 @needs_elixir

@@ -197,7 +197,8 @@ defmodule Malachi.Holes do
     # Since v0.30.0, a deletion also names the topic's first range.
     {_topic, root} = Enum.min(Map.keys(Broker.metadata(get(cluster, node)).ranges))
     more = if function_exported?(Broker, :delete_topic, 3), do: [root], else: []
-    :ok = call(cluster, node, :delete_topic, [topic(cluster) | more])
+    arguments = [topic(cluster) | more]
+    :ok = call(cluster, node, :delete_topic, arguments)
     put(cluster, :confirmed, nil)
     for {_, segment} <- Map.keys(get(cluster, :copies)), do: delete_copies(cluster, segment)
   end
