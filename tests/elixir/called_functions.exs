@@ -35,7 +35,8 @@ defmodule Calls do
     do: [{module, function, length(arguments)}]
 
   # The helper's `call` passes the broker before these arguments.
-  defp called({:call, _, [_cluster, _node, function, arguments]}) when is_atom(function),
+  defp called({:call, _, [_cluster, _node, function, arguments]})
+       when is_atom(function) and is_list(arguments),
     do: [{:Broker, function, length(arguments) + 1}]
 
   defp called(_node), do: []

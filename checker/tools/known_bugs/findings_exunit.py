@@ -138,9 +138,9 @@ def list_exunit_tests(
         if bug.protocol_bug not in protocol_bugs:
             where = "its test is in its report" if server_test(bug) else "no ExUnit test"
             say(f"{bug.name:<20}{where}: see `findings {bug.name} --issue`")
-    if unreached := [each for each in runs if not STATUSES[each].was_reachable]:
+    if unreached := [each for each in runs if STATUSES[each].verdict == "impossible"]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
-    if closed := [each for each in runs if STATUSES[each].fixed_in]:
+    if closed := [each for each in runs if STATUSES[each].verdict == "fixed"]:
         say(f"{', '.join(closed)}: Malachi {NEWEST.version} has fixed the flaw")
     said = (
         f"wrote {counted(len(runs), 'test')} for {counted(len(protocol_bugs), 'design flaw')} to"

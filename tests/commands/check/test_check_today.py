@@ -39,6 +39,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY, protocol_of_release
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
+from malachi_model.reference.releases import OLDEST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged
 from testbed.checkouts import ROOT, Checkout
@@ -100,7 +101,7 @@ def test_a_retired_range_takes_a_record_if_a_follower_has_forgotten_its_fence(pr
     assert not sampler.new_violations(player)
 
 
-@pytest.mark.parametrize("protocol", [DOCUMENTED, TODAY])
+@pytest.mark.parametrize("protocol", [DOCUMENTED, protocol_of_release(OLDEST)])
 def test_a_slow_failover_lists_a_replica_that_healing_has_replaced(protocol):
     script = script_named(
         "run:brokers=4,replicas=3,messages=apart,steps=1: f1 produces a0 and waits at once;"
@@ -123,13 +124,13 @@ def test_a_slow_failover_lists_a_replica_that_healing_has_replaced(protocol):
 def test_only_the_repair_keeps_a_slow_failover_from_losing_a_record(fixes, is_lost):
     """The local fix takes the move for a mere reordering, and so names no old set."""
     script = script_named(
-        "run:callers=today,brokers=4,replicas=2,messages=apart,steps="
+        "run:callers=v0.28.3,brokers=4,replicas=2,messages=apart,steps="
         "1: f1 produces a0 and waits at once; 2: f1 fails over from b1;"
         " 3: f2 fails over from b1 at once; 4: f2 replaces b1 by b3 in r0.s0 at once;"
         " 5: f2 replaces b2 by b4 in r0.s0 at once; 2: goes on"
     )
 
-    player = Player(script, todays_rules_with(fixes)).play_script()
+    player = Player(script, todays_rules_with(fixes, release=OLDEST)).play_script()
 
     assert ("no_acknowledged_record_is_lost" in player.broken) == is_lost
 
