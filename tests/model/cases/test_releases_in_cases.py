@@ -11,8 +11,8 @@ BUDGET = "machine:produce=1,callers="
 
 def case_of(scope, release=None):
     line = "" if release is None else f'release = "{release}"'
-    world = f'[world]\nscope = "{scope}"\n{line}'
-    return parse(f'format = "malachi-case/1"\nname = "x"\n{world}\n[[steps]]\nstep = "f1 produce"')
+    table = f'[world]\nscope = "{scope}"\n{line}'
+    return parse(f'format = "malachi-case/1"\nname = "x"\n{table}\n[[steps]]\nstep = "f1 produce"')
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,10 @@ from difflib import SequenceMatcher
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase
+from malachi_model.checker.model.cases.migration import callers_of
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.scopes.name_parts import on_release
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping import stages
@@ -28,6 +30,7 @@ from malachi_model.extensions.tools.explorer.views.links import (
     checksum,
     version,
 )
+from malachi_model.reference.releases import NAMED, NEWEST, OLDEST
 
 
 def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
@@ -45,10 +48,25 @@ def version_warning(link: Link) -> str:
     return f"This link was made with version {link.version} of the model, and this is {version()}."
 
 
+def on_its_release(link: Link) -> Link:
+    """Return a link whose scope has the release that `today` was when the link was made."""
+    if not link.version or callers_of(link.scope) != "today":
+        return link
+    release = NAMED.get(link.release or OLDEST.version)
+    if release is None:
+        raise ExplorerError(f"this link is of Malachi {link.release}: upgrade malachi-model")
+    if release == NEWEST:
+        return link
+    # A bug or a lesson would open today's scope again. Only a user's program has to stay.
+    program = link.open if link.open.endswith(".py") else ""
+    return replace(link, open=program, scope=on_release(link.scope, release), release="")
+
+
 class Walk:
     """A run that is open in the explorer, and the position in it that the user is looking at."""
 
     def __init__(self, link: Link) -> None:
+        link = on_its_release(link)
         self.given, self.beside = link, link.beside
         self.subject = subject = subject_of(link)
         self.rule = link.rule or subject.rule
@@ -113,6 +131,7 @@ class Walk:
             rule="" if self.rule == self.subject.rule else self.rule,
             beside=self.beside,
             version=version(),
+            release=NEWEST.version if callers_of(self.scope) == "today" else "",
             state=checksum(str(sorted((name, in_old_wording(values[name])) for name in values))),
             at=self.at,
             steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,

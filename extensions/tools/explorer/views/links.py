@@ -49,11 +49,13 @@ class Link:
     """An excerpt of an event log, compressed and encoded for a URL."""
     revision: int | None = None
     """Of the target protocol. A link that has steps and names none is of the first."""
+    release: str = ""
+    """The release of Malachi that `callers=today` stood for. Without one, it was the oldest."""
 
     def __str__(self) -> str:
         said = {each.name: getattr(self, each.name) for each in fields(self)}
-        # A link that is cut off must not lose its revision, so that comes early.
-        said = {"open": self.open, "revision": self.revision} | said
+        # A link that is cut off must not lose its revision or release, so those come early.
+        said = {"open": self.open, "revision": self.revision, "release": self.release} | said
         said["steps"] = None if self.steps is None else ",".join(self.steps) or "none"
         given = {key: str(value) for key, value in said.items() if value not in {"", None}}
         return "&".join(f"{key}={quote(value, safe=':,=+')}" for key, value in given.items())
