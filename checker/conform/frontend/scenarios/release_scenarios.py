@@ -204,7 +204,7 @@ def _of_deleted_topics() -> Iterator[Scenario]:
     steps = (halves, DELETED, OPEN, JOURNAL, other, LISTED, TAKE)
     yield _scenario("another-name-begins-at-the-floor", "TDY-33", *steps)
     at = Cursor(0, Offset(1))
-    around = Map({ROOT: at, RangeId(TOPIC, Sequence(1)): at})
+    around: commands.Positions = Map({ROOT: at, RangeId(TOPIC, Sequence(1)): at})
     commit = call_step("commit_offset", group="g", topic=TOPIC, positions=around)
     yield _scenario("a-deleted-topic-gets-a-commit", "TDY-33", DELETED, OPEN, commit, LISTED)
 
@@ -244,7 +244,10 @@ def replays_for(release: Release) -> Iterator[Scenario]:
     for name, steps in reads.items():
         yield _scenario(f"learned-segments-meet-{name}", "TDY-26", *steps, OPEN, learned, LISTED)
 
-    created, deleted = CreatedAt(TOPIC, 2, Sequence(1)), DeletedAt(TOPIC, Sequence(0))
+    entries: Mapping[str, commands.Command] = {
+        "creation": CreatedAt(TOPIC, 2, Sequence(1)),
+        "deletion": DeletedAt(TOPIC, Sequence(0)),
+    }
     reads = {
         "the-old-topic": (),
         "no-topic": (DELETED,),
@@ -252,6 +255,6 @@ def replays_for(release: Release) -> Iterator[Scenario]:
         "two-deletions": (DELETED, CREATED, DELETED),
     }
     for name, steps in reads.items():
-        for kind, entry in {"creation": created, "deletion": deleted}.items():
+        for kind, entry in entries.items():
             replayed = (*steps, OPEN, _replay(entry), LISTED)
             yield _scenario(f"a-replayed-{kind}-meets-{name}", "TDY-34", *replayed)
