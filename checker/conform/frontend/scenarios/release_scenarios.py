@@ -256,5 +256,5 @@ def replays_for(release: Release) -> Iterator[Scenario]:
     }
     for name, steps in reads.items():
         for kind, entry in entries.items():
-            replayed = (*steps, OPEN, _replay(entry), LISTED)
+            replayed: tuple[Step, ...] = (*steps, OPEN, _replay(entry), LISTED)
             yield _scenario(f"a-replayed-{kind}-meets-{name}", "TDY-34", *replayed)
