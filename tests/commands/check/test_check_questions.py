@@ -215,7 +215,7 @@ def test_a_bug_that_is_only_declared_fixed_fails_although_an_open_one_shows_too(
 
 def test_harm_that_a_fix_adds_fails_the_check(check):
     """This is only a part of a step of the advised order."""
-    line = "machine-order --protocol today --config f.toml"
+    line = "machine-order --protocol v0.28.3 --config f.toml"
 
     code, printed, _ = check(line, f_toml='fixed = ["refused-command"]')
 
@@ -224,7 +224,7 @@ def test_harm_that_a_fix_adds_fails_the_check(check):
 
 
 def test_a_violation_that_the_fix_of_no_open_bug_cures_fails_the_check(check, monkeypatch):
-    monkeypatch.setattr(budget_trial, "fixes_of", lambda _: frozenset())
+    monkeypatch.setattr(budget_trial, "fixes_of", lambda *_: frozenset())
     monkeypatch.setattr(budget_trial, "CHANGES", frozenset())
 
     assert check(HORIZON, f_toml="fixed = []")[0] == Exit.BROKEN
