@@ -110,7 +110,8 @@ class RuleCopy:
     def module(self, name: str) -> ModuleType:
         """Return the copy's module of this name, and run its code on the first call.
 
-        A package, or a module that this version lacks, is an empty module.
+        A module that this version lacks is empty. No version has an `__init__.py`, so a package
+        runs the installed one, whose imports then lead into the copy.
         """
         if name not in self._modules:
             module = ModuleType(name)
@@ -120,11 +121,13 @@ class RuleCopy:
         return self._modules[name]
 
     def _code_of(self, name: str) -> CodeType | None:
-        """Return the code of a module, or None if it is a package or this version lacks it."""
+        """Return the code of a module, or None if this version lacks it."""
         if name in self._callers:
             return SourceFileLoader(name, str(import_module(name).__file__)).get_code(name)
         if (file := self._files.get(name)) is None:
-            return None
+            inner = name.removeprefix(self.package).split(".")
+            first = self.folder.joinpath(*inner, "__init__.py")
+            return SourceFileLoader(name, str(first)).get_code(name) if first.is_file() else None
         tree = ast.fix_missing_locations(_Sharing(self._methods).visit(self.trees.pop(file)))
         code = compile(tree, self.folder / file, "exec", dont_inherit=True)
         return reporting_to(self._taken, code)

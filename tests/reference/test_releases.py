@@ -6,8 +6,7 @@ from malachi_model.checker.model.malachi.calls.todays_rules import (
     protocol_rules,
     todays_rules_with,
 )
-from malachi_model.reference import releases
-from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES, Release, release_for
+from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES, Release, listing, release_for
 
 
 @pytest.mark.parametrize(
@@ -33,7 +32,7 @@ def test_today_is_the_newest_release():
 
 def test_a_later_release_has_the_earlier_changes_and_lacks_the_bugs_that_it_removed(monkeypatch):
     later = Release("v9.0.0", "0" * 40, removed_bugs=frozenset({"stale-head"}))
-    monkeypatch.setattr(releases, "RELEASES", (*RELEASES, later))
+    monkeypatch.setattr(listing, "RELEASES", (*RELEASES, later))
 
     rules = todays_rules_with((), release=later)
 

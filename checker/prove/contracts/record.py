@@ -30,7 +30,7 @@ from malachi_model.checker.versions.definitions import (
 FOLDER = GENERATED / "contracts"
 OF_INVARIANTS = "laws."
 """How the name of a definition in `spec/laws` begins. One in `reference` is `rolling.owe_roll`."""
-TABLES = ("variants", "repair_table", "today_table", "releases/__init__")
+TABLES = ("variants", "repair_table", "today_table", "releases/listing")
 """The modules that put a protocol together, before any obligation runs."""
 _UNUSED = {
     "documented": ("local_fixes", "repairs", "today", *TABLES),
