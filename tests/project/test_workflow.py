@@ -15,7 +15,7 @@ import yaml
 from malachi_model.checker.commands.conform.small_commands import WORKFLOW
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.skeletons import CONFIG
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
@@ -33,10 +33,11 @@ OUTSIDE_THE_BROKER = (
 )
 OPTIONS = {
     option.passing_entries or (option.entry,): option
-    for bug in FIRST
-    for option in options_of(BUGS[bug])
+    for bug in BUGS.values()
+    if bug.test_has_run
+    for option in options_of(bug)
 }
-"""The options of the leading bugs by their value of `fixed`, which those of one step share."""
+"""The options of the bugs with a tried test, by their value of `fixed`, which those of one step share."""
 
 
 @pytest.fixture
@@ -149,5 +150,5 @@ def test_an_option_that_is_made_and_declared_ends_as_its_report_says(
         assert fixed.setting in report
         assert not failing
     else:
-        assert f"{option.bug.warning} Alone, this option fails `check`." in report
+        assert f"{option.bug.warning} Alone, it fails `check` on v0.28.3." in report
         assert failing == {commands[-1]: 1}

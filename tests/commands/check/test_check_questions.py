@@ -217,7 +217,7 @@ def test_harm_that_a_fix_adds_fails_the_check(check):
     """This is only a part of a step of the advised order."""
     line = "machine-order --protocol v0.28.3 --config f.toml"
 
-    code, printed, _ = check(line, f_toml='fixed = ["refused-command"]')
+    code, printed, _ = check(line, f_toml='fixed = ["split-ids"]')
 
     assert code == Exit.BROKEN
     assert "consumer_catches_up, which does not happen without the fixes" in printed

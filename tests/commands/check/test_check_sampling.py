@@ -218,7 +218,7 @@ def test_only_a_check_of_all_scopes_records_the_invariants(plan, monkeypatch, op
 def test_a_sample_still_says_that_todays_protocol_loses_records(monkeypatch, capsys):
     """Only the scope that is left out, and the known counterexample, lose a record."""
     names = ("open-pair:acts=2,callers=today", "open-expired:acts=2,callers=today")
-    records = [it for it in TODAY.expected_searches() if it.bug == "refused-command"]
+    records = [it for it in TODAY.expected_searches() if it.bug == "blank-primary"]
     monkeypatch.setattr(selected_scopes, "SCOPES", [*map(scope_named, names)])
     monkeypatch.setattr(expectations, "expected_records", lambda: records)
     monkeypatch.setitem(RUNS, Level.QUICK, 1)

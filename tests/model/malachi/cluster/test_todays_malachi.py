@@ -226,7 +226,7 @@ def test_the_checklist_asks_for_each_assumption_that_an_invariant_rests_on():
 @pytest.mark.long
 def test_a_search_needs_a_harm_that_is_listed_only_for_todays_callers():
     """A believed start offset leaves no complete copy to heal from. No counted scope shows that."""
-    report = search(scope_named("open-healing:callers=today,faults=0").build())
+    report = search(scope_named("open-healing:callers=v0.28.3,faults=0").build())
 
     causes = {result.name: result.but_for for result in report.laws}
     assert report.trace is None
