@@ -20,6 +20,7 @@ from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.report.malachi.exunit.elixir_files import IMITATED
+from malachi_model.reference.releases import OLDEST
 from testbed.elixir import write_checkout
 
 ROOT = Path(__file__).parents[2]
@@ -135,13 +136,13 @@ def test_an_option_that_is_made_and_declared_ends_as_its_report_says(
     entries, checkout, monkeypatch, capsys
 ):
     """The stand-in makes the changes in `REPAIRS`, except those of servers, which it lacks."""
-    option, fixed = OPTIONS[entries], NO_FIXES.with_entries(entries)
+    option, fixed = OPTIONS[entries], NO_FIXES.on(OLDEST).with_entries(entries)
     monkeypatch.setenv("REPAIRS", ",".join(fixed.changes.difference(IMITATED)))
     assert run(INIT.split()) == 0
     assert run(["findings", option.bug.name, "--all"]) == 0
     report = " ".join(capsys.readouterr().out.split())
     config = checkout / CONFIG
-    config.write_text(f"{config.read_text()}{fixed.setting}\n")
+    config.write_text(f'{config.read_text()}release = "{OLDEST.version}"\n{fixed.setting}\n')
 
     commands = (WORKFLOW[0], f"{WORKFLOW[1]} --no-search", *OUTSIDE_THE_BROKER)
     failing = {command: code for command in commands if (code := exit_code_of(command))}

@@ -88,7 +88,8 @@ def test_a_bug_that_is_wrongly_closed_fails_in_its_script(monkeypatch):
 def test_a_refused_seal_belongs_to_an_open_bug(callers, owner, capsys):
     assert run(["check", f"client-losing-seal:callers={callers}"]) == 1
 
-    assert re.search(r"may be a known bug .*: ([\w-]+)", capsys.readouterr().out)[1] == owner
+    named = re.findall("refused-command|uncommitted-read", capsys.readouterr().out)
+    assert set(named) == {owner}
 
 
 def test_a_fix_of_the_owner_has_to_close_what_it_has_taken_over():
