@@ -38,7 +38,7 @@ OPTIONS = {
     if bug.test_has_run
     for option in options_of(bug)
 }
-"""The options of the bugs with a tried test, by their value of `fixed`, which those of one step share."""
+"""The options of the bugs with a tried test, by their value of `fixed`. A step has only one."""
 
 
 @pytest.fixture
