@@ -532,7 +532,9 @@ SealedRecordsAreHeld(s) ==
 Written(s, f) ==
     LET after == Run(s, f, ProduceOne) IN IF after.acknowledged = s.acknowledged THEN s ELSE after
 
-NewRecordIsRead(s) == ConsumerCatchesUp(RunBoth(Written(Written(s, First), Second), Refresh))
+NewRecordIsRead(s) ==
+    (Ids(s.control) # {} \/ s.produced > 0) =>
+        ConsumerCatchesUp(RunBoth(Written(Written(s, First), Second), Refresh))
 
 AtRest ==
     state.network = {} =>

@@ -130,7 +130,7 @@ def test_a_message_that_is_not_listed_gets_one_clear_line(copy):
 def test_the_report_shows_a_safety_invariant_that_fails_only_once_the_cluster_has_settled(copy):
     erase = "    state.disks = type(state.disks)()\n"
     with edit(copy, "actions", "    since = (state.front.journal", above=erase):
-        done = copy.run("check", "machine:produce=1", "--no-cache", "--without=new_record_is_read")
+        done = copy.run("check", "machine:produce=1", "--no-cache")
 
     assert done.returncode == 1
     assert "broken: acknowledged_is_durable" in done.stdout
