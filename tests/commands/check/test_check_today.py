@@ -431,5 +431,5 @@ def test_a_report_says_todays_protocol_and_json_keeps_its_released_title(capsys)
     assert run(["check", "machine:produce=1,callers=today", "--format", "json"]) == 0
 
     conclusion = json.loads(capsys.readouterr().out)["conclusion"]
-    assert "(today's protocol;" in conclusion["lines"][0]
+    assert "(today's protocol, Malachi v0.30.0;" in conclusion["lines"][0]
     assert conclusion["protocol"] == "present-day protocol"
