@@ -119,12 +119,14 @@ def test_each_kind_of_seal_sets_the_mark(conform, op):
 
 def test_an_adapter_may_lack_the_serving_path_and_is_told_what_that_leaves_out(conform):
     frontend = malachi()
-    del frontend.operations["consume_start"]
+    del frontend.operations["consume_start"], frontend.operations["stream_segment"]
+    streams, cursor = "today-v030-a-stream-*", "today-a-cursor-starts-the-only-segment"
 
-    code, report = conform(frontend, only=["today-a-cursor-*", "today-a-leader-changes"])
+    code, report = conform(frontend, only=[streams, cursor])
     assert code == Exit.OK
-    assert re.search(r"1 scenario\).*Not tested.*scenarios with consume_start \(", report)
-    assert conform(frontend, only=["today-a-cursor-*"])[0] == Exit.UNDETERMINED
+    assert re.search(r"1 scenario\).*Not tested.*scenarios with stream_segment \(", report)
+    assert re.search(r"\d steps? with consume_start \(", report)
+    assert conform(frontend, only=[streams])[0] == Exit.UNDETERMINED
 
 
 @pytest.mark.parametrize("level", ["L1", "L3"])
@@ -341,7 +343,7 @@ def test_an_adapter_without_the_calls_of_the_mark_passes_and_is_told_so(conform)
     code, report = conform(frontend, only=["today-a-majority-*", "today-*-mark-*"])
 
     assert code == Exit.OK
-    assert "scenarios with seed_counter, seed_durable, has_mark (not in this adapter)" in report
+    assert "scenarios with seed_counter, seed_durable (not in this adapter)" in report
 
 
 def test_an_expired_id_may_not_return_after_keep_edge(conform):
@@ -428,7 +430,7 @@ def test_an_unknown_protocol_is_refused(conform):
     code, report = conform(None, protocol="tomorrow")
 
     assert code == Exit.USAGE
-    assert "has to be documented or today" in report
+    assert "has to be one of documented, today" in report
 
 
 def test_an_own_fix_may_keep_any_refused_command_out_of_the_view(conform):

@@ -186,7 +186,7 @@ def test_a_kind_of_read_that_a_frontend_lacks_costs_no_budget(checked):
     code, said = checked("machine:write=1,audit=1,frontends=1")
 
     assert code == Exit.OK, said
-    assert "Not checked: read_history and stream_history" in said
+    assert "read_history and stream_history (the adapter lacks them" in said
 
 
 def test_the_other_reads_of_such_a_frontend_are_still_judged(checked):
@@ -307,7 +307,7 @@ def test_a_file_changes_the_machine_around_the_users_frontend(checked):
     code, said = checked(SMALL, "--with", "mine.py")
 
     assert code == Exit.BROKEN
-    assert "broken: acknowledged_is_durable" in said
+    assert "broken: new_record_is_read" in said
 
 
 @pytest.mark.parametrize(("budget", "expected"), [("", Exit.OK), (",lose=2", Exit.BROKEN)])

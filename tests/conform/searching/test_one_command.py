@@ -196,7 +196,7 @@ def test_check_and_findings_respect_an_own_fix(capsys):
 def test_no_name_is_asked_for_that_is_declared():
     found = ProbeResults({}, absent_bugs=("mute-ancestor", "stale-head"))
 
-    *_, asked = todays_bug_lines(found, ["mute-ancestor"], is_verbose=False)
+    *_, asked = todays_bug_lines(found, ["mute-ancestor"], NEWEST, is_verbose=False)
 
     assert asked.endswith("names them: stale-head")
 

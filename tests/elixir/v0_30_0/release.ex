@@ -22,6 +22,8 @@ defmodule Malachi.Release do
   @doc "[TDY-26, TDY-34] Returns the journal's entry for a command that has changed the view."
   def journaled({:create_topic, _, _} = create, {:ok, root}), do: {:created, create, root}
 
+  def journaled({:retire_topic, topic, root}, _reply), do: {:retired, topic, root}
+
   def journaled(register, {:error, {:range_ahead, _, segments}}),
     do: {:learned, elem(elem(register, 1), 0), segments}
 
@@ -35,6 +37,9 @@ defmodule Malachi.Release do
 
   def replayed(broker, {:created, {_, topic, _} = create, {_, root}}, _earlier),
     do: in_view(broker, topic, &Topics.follow_create(&1, create, root))
+
+  def replayed(broker, {:retired, topic, root}, _earlier),
+    do: in_view(broker, topic, &Topics.follow_delete(&1, topic, root))
 
   def replayed(broker, {:commit_offset, group, topic, positions, _} = commit, earlier) do
     held = Control.committed_offsets(broker, group, topic)

@@ -47,6 +47,13 @@ defmodule Malachi.Metadata.Topics do
     end
   end
 
+  @doc "[TDY-34] Takes a deleted topic out of a view, but not a later one of that name."
+  def follow_delete(view, topic, root) do
+    if Enum.any?(Map.keys(view.ranges), &match?({^topic, number} when number <= root, &1)),
+      do: elem(Metadata.apply(view, {:retire_topic, topic}), 0),
+      else: view
+  end
+
   defp range_floor(metadata), do: Enum.max([0 | Map.values(metadata.next_range_seq)])
 
   defp with_floor(metadata, topic, floor) do
