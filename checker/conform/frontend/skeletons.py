@@ -25,8 +25,7 @@ FULL = "# The adapter loads what `mix compile` has built for MIX_ENV.\nwalks = 3
 """The settings for a frontend that is already complete."""
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
-TODAY = """# The version in mix.exs chooses the release.
-protocol = "today"
+TODAY = """protocol = "today"
 # After each step of `malachi-model findings --plan`, put its line of `fixed` here.
 """
 """The settings for a checkout of today's Malachi."""
