@@ -20,7 +20,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
-from malachi_model.checker.model.malachi.scopes.name_parts import on_release, parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name, with_release
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
@@ -137,7 +137,7 @@ def with_protocol(
     elif protocol.release and protocol != TODAY:
         # Only the newest release has listed scopes, so an earlier one borrows them.
         todays = TODAY.scopes_among(scopes, are_named=False)
-        own = [on_release(it.name, protocol.release) for it in todays]
+        own = [with_release(it.name, protocol.release) for it in todays]
         scopes = scopes_named(own, experiment=experiment)
     chosen = protocol.scopes_among(scopes, are_named=are_named)
     if not protocol.repairs:

@@ -20,6 +20,7 @@ gives exit code 0, and this line:
 Without `is_optional`, or with 0 runs, the verdict would be UNDECIDED.
 """
 
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -34,6 +35,9 @@ from malachi_model.checker.support.wording import counted, cut_middle, listed, p
 Verdict = Literal["PASS", "FAIL", "UNDECIDED"]
 
 CUT_SHORT = "the check ended before there was a result"
+_RELEASE = re.compile(r"(?:today's protocol, )?Malachi (v\d+\.\d+\.\d+)")
+_AS_TODAYS = re.compile(r", with Malachi v[\d.]+ as today's")
+
 MOST_NAMED = 3
 """How many names, or reasons, a line gives before it only counts the others."""
 
@@ -123,10 +127,14 @@ class Conclusion:
 
     def as_json(self) -> dict[str, object]:
         """Return the field `conclusion` of a JSON report."""
+        # Programs compare the protocol's title, so the release has a field of its own.
+        release = _RELEASE.search(self.protocol)
+        title = _RELEASE.sub("today's protocol", _AS_TODAYS.sub("", self.protocol))
         return {
             "verdict": self.verdict,
             "exit_code": int(self.exit_code),
-            "protocol": self.protocol.replace("today's", "present-day"),  # as it was released
+            "protocol": title.replace("today's", "present-day"),
+            **({"release": release[1]} if release else {}),
             "items": [_item_as_json(item) for item in self.items],
             "lines": list(self.lines),
         }

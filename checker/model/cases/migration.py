@@ -14,8 +14,8 @@ from malachi_model.checker.model.common.terms import MalformedError, require_kno
 from malachi_model.checker.model.malachi.scopes.name_parts import (
     CALLERS,
     has_all_repairs,
-    on_release,
     parse_name,
+    with_release,
 )
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, RELEASES
@@ -67,7 +67,7 @@ def on_its_release(case: ScopeCase, version: str | None) -> ScopeCase:
     if release == NEWEST:
         return case
     note = f"`today` meant Malachi {release.version} when it was saved, so it is played as that"
-    setup = replace(case.setup, scope=on_release(name, release))
+    setup = replace(case.setup, scope=with_release(name, release))
     return replace(case, setup=setup, migrations=(*case.migrations, note))
 
 

@@ -263,7 +263,12 @@ def _properties(claims: Claims, chosen: ContractOptions) -> list[str]:
 def _assumptions(claims: Claims, assumed: Sequence[str]) -> list[str]:
     of_pages = () if claims.premises is None else OF_PAGES
     condition = f"only for the {len(claims.conditional)} invariants of pages: {CONDITION}"
-    found = [*ASSUMPTIONS, *claims.assumptions, *of_pages, *([condition] if claims.conditional else [])]
+    found = [
+        *ASSUMPTIONS,
+        *claims.assumptions,
+        *of_pages,
+        *([condition] if claims.conditional else []),
+    ]
     if assumed:
         found.append(f"by --assume-uniform, the edits of {listed(assumed)} treat all sizes alike")
     return found

@@ -432,4 +432,4 @@ def test_a_report_says_todays_protocol_and_json_keeps_its_released_title(capsys)
 
     conclusion = json.loads(capsys.readouterr().out)["conclusion"]
     assert "(today's protocol, Malachi v0.30.0;" in conclusion["lines"][0]
-    assert conclusion["protocol"] == "present-day protocol"
+    assert (conclusion["protocol"], conclusion["release"]) == ("present-day protocol", "v0.30.0")

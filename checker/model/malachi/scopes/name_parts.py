@@ -65,7 +65,7 @@ def release_in(name: str) -> Release | None:
     return NAMED.get(found[0]) if found else None
 
 
-def on_release(name: str, release: Release) -> str:
+def with_release(name: str, release: Release) -> str:
     """Return the name of a scope with a release as its `callers`."""
     callers = "today" if release == NEWEST else release.version
     if CALLERS.search(name):

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeC
 from malachi_model.checker.model.cases.migration import callers_of
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.scopes.name_parts import on_release
+from malachi_model.checker.model.malachi.scopes.name_parts import with_release
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping import stages
@@ -59,7 +59,7 @@ def on_its_release(link: Link) -> Link:
         return link
     # A bug or a lesson would open today's scope again. Only a user's program has to stay.
     program = link.open if link.open.endswith(".py") else ""
-    return replace(link, open=program, scope=on_release(link.scope, release), release="")
+    return replace(link, open=program, scope=with_release(link.scope, release), release="")
 
 
 class Walk:
