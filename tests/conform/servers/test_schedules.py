@@ -68,7 +68,7 @@ def test_a_schedule_comes_back_from_its_file(seed, tmp_path):
         ("nodes = 6\nmoves = []", "from 1 to 5"),
         ('topic = "../t"\nmoves = []', "`topic`"),
         ('settings = {log_data_dir = "/"}\nmoves = []', "`log_data_dir` has to be a number"),
-        ('moves = ["prodcue n1"]', "produce"),
+        ('moves = ["produxe n1"]', "produce"),
         ('moves = ["hold n1"]', "`hold END END`"),
         ('moves = ["cut n1 n1"]', "two different nodes"),
         ('moves = ["crash n4"]', "'n4' is none of n1, n2, n3"),
