@@ -172,6 +172,58 @@ def test_values_that_are_never_equal_are_not_compared(check, line, said):
     assert_refused(check, invariant(f"{line}  # here"), said)
 
 
+VALUES = "(it.value for it in state.acknowledged)"
+ACKS = "for it in state.acknowledged"
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        (f"return {{'rec-1'}}.isdisjoint{VALUES}", "text with bytes"),
+        (f"return not {{'rec-1'}}.intersection(filter(None, {VALUES}))", "text with bytes"),
+        (f"return {{'rec-1': 1}}.keys().isdisjoint([*{VALUES}])", "text with bytes"),
+        (f"return not {{'rec-1': 1}}.keys() & [*{VALUES}]", "text with bytes"),
+        (f"some = set{VALUES}; some &= {{'rec-1'}}; return not some", "text with bytes"),
+        (f"return 'rec-1' not in itertools.chain{VALUES}", "text with bytes"),
+        (f"return not dict.fromkeys{VALUES}.pop('rec-1', 0)", "text with bytes"),
+        ("return replies.Sealed(1) != replies.Sealed", "isinstance(..., Sealed)"),
+        ("return replies.Appended(1) is not replies.Sealed", "isinstance(..., Sealed)"),
+        ("return replies.Sealed(1) not in (replies.Sealed, replies.Failed)", "isinstance"),
+        (f"return all([it.offset == 3] {ACKS})", "a list that is never empty"),
+        (f"return all([it.offset == n for n in (3, 4)] {ACKS})", "`all` or `any`"),
+        (f"return all((it.offset == n for n in (3, 4)) {ACKS})", "a generator"),
+        (f"return all(it.frontend == 'f2' or 'f3' {ACKS})", "'f3', which is always true"),
+        ("return 'no' if not (state.produced < 0, 'few') else ''", "a tuple that is never empty"),
+    ],
+)
+def test_a_condition_that_has_only_one_outcome_is_refused(check, line, said):
+    source = invariant(f"{line}  # here", "from malachi_model.spec import replies")
+
+    assert_refused(check, source, said)
+
+
+def test_what_resembles_such_a_condition_is_accepted(check):
+    line = f"""flags = [it.offset >= 0 {ACKS}]
+    state_of = {{ROOT: _Unset}}
+    names = set(state.live)
+    names -= {{B1}}
+    assert {{b"none"}}.isdisjoint{VALUES} and names.isdisjoint(iter([B1]))
+    assert ROOT is not state_of[ROOT] and type(state) != _Unset and [*state.live]
+    return (flags or [True])[0] and all([not flags or all(flags), True])"""
+
+    code, printed, error = check(
+        f"{ONE},replicas=1 --with a.py", a_py=invariant(line, "class _Unset: pass")
+    )
+
+    assert code == Exit.OK, printed + error
+
+
+def test_the_refusal_of_a_measured_duration_names_the_remedy(check):
+    measuring = "started = time.time()  # here\n    print(time.time() - started)"
+
+    assert_refused(check, action(measuring), "as in `print(time.time())`")
+
+
 ROLLING = "state.frontends['f1'].rolling"
 
 

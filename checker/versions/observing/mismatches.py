@@ -2,12 +2,13 @@
 
 A trace shows `rec-1`, `active` and `t/r0`, which are bytes, an enum and an id. An invariant that
 compares them with a `str` would hold for no reason. So would one that compares the key of
-`produce(key=0)` with the number 0, or a tuple with a list.
+`produce(key=0)` with the number 0, a tuple with a list, or a reply with its class.
 """
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable
+from dataclasses import is_dataclass
 from enum import Enum
 from itertools import islice
 from types import FunctionType
@@ -21,7 +22,7 @@ _MAPS: list[Any] = [{}, Map()]
 _VIEWS = [type(view) for it in _MAPS for view in (it.keys(), it.values(), it.items())]
 SEQUENCES = frozenset({tuple, list, Typed})
 IDS = frozenset({RangeId, SegmentId})
-COLLECTIONS = frozenset({set, frozenset, dict, Counter, defaultdict, Map, *_VIEWS})
+COLLECTIONS = frozenset({set, frozenset, dict, Counter, OrderedDict, defaultdict, Map, *_VIEWS})
 FAMILIES: dict[type, str] = {list: "list", set: "set", frozenset: "set", dict: "dict", Map: "Map"}
 """Two collections can be equal only within one of these, or if both are tuples."""
 NOTATION = re.compile(r"^b'|'$|^State\.")
@@ -34,6 +35,8 @@ MEMBERS = 8
 def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
     """Return what to write instead, if two values differ by their types alone; or else ""."""
     kinds = _kind_of(first), _kind_of(second)
+    if (is_class := issubclass(kinds[0], type)) != issubclass(kinds[1], type):
+        return _against_class(first, kinds[1]) if is_class else _against_class(second, kinds[0])
     if kinds == (str, str):
         return _misspelling(first, second)
     for kind, against in ((int, _against_number), (str, _against_text), (bytes, _against_bytes)):
@@ -44,9 +47,7 @@ def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
         return f"a {one} with a {other}, which are never equal: convert one of them"
     if _is_sequence(first) and _is_sequence(second):
         return _mismatch_in_order(first, second) if len(first) == len(second) else ""
-    if all(kind in COLLECTIONS for kind in kinds):
-        return mismatch_of_members(first, second)
-    return ""
+    return mismatch_of_members(first, second) if COLLECTIONS.issuperset(kinds) else ""
 
 
 def _mismatch_in_order(first: Iterable[object], second: Iterable[object]) -> str:
@@ -87,7 +88,7 @@ def _is_sequence(value: object) -> bool:
 
 
 def _members_of(collection: Any) -> Iterable[object]:  # noqa: ANN401 - any value
-    if type(collection) in {range, *COLLECTIONS} or _is_sequence(collection):
+    if type(collection) in {range, deque, *COLLECTIONS} or _is_sequence(collection):
         return (it for it in islice(collection, MEMBERS) if it is not None)
     return ()
 
@@ -98,6 +99,20 @@ def _misspelling(first: str, second: str) -> str:
     if first == second or one != other:
         return ""
     return f"text with another spelling of it, {first!r} with {second!r}: spell both alike"
+
+
+def _against_class(named: type, kind: type) -> str:
+    """Complain if a value of some `kind` is compared with a class that is no mere marker."""
+    if named in kind.__mro__[:-1] or (_has_fields(named) and _has_fields(kind)):
+        name = named.__name__
+        return (
+            f"a value with the class {name}, which never equals it: use `isinstance(..., {name})`"
+        )
+    return ""
+
+
+def _has_fields(kind: type) -> bool:
+    return is_dataclass(kind) or (issubclass(kind, tuple) and hasattr(kind, "_fields"))
 
 
 def _against_text(value: Any) -> str:  # noqa: ANN401 - any value

@@ -4,12 +4,13 @@ import ast
 import linecache
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
-from types import CodeType, FrameType, FunctionType, GeneratorType, MethodType, ModuleType
+from types import CodeType, FrameType, FunctionType, MethodType, ModuleType
 from typing import Any, NoReturn, TypeVar
 
 from malachi_model.checker.support.checkouts import path_in_model
@@ -50,6 +51,9 @@ KEEPING = frozenset(
 )
 """The functions of libraries that only store or copy a collection."""
 SEARCHING = frozenset({"count", "discard", "get", "index", "remove", "__contains__"})
+REMOVING_A_KEY = frozenset({"delete", "pop"})
+ADDING = frozenset({"add", "set", "union", "update"})
+"""The methods of a set or a Map that may well get members of another type."""
 GOING_THROUGH = frozenset({"builtins", "itertools"})
 """The packages whose functions go through a set that they get, apart from those of `KEEPING`."""
 WRITING = frozenset(
@@ -126,6 +130,25 @@ def _require_comparable(mismatch: str) -> None:
     # Our own code does that on purpose, to tell a list of keys from one of brokers.
     if mismatch and not path_in_model(_place()[0].co_filename):
         _refuse(f"compares {mismatch}")
+
+
+def _is_iterator(value: object) -> bool:
+    return issubclass(type(value), Iterator) and not issubclass(type(value), Container)
+
+
+def _checked(members: Iterable[object], mismatch: Callable[[object], str]) -> Iterator[object]:
+    """Yield the members of an iterator, which cannot be looked at before they are compared."""
+    for member in members:
+        _require_comparable(mismatch(member))
+        yield member
+
+
+def _matched_with(collection: object, members: Any) -> Any:  # noqa: ANN401 - any value
+    """Take what a set operation looks for in a collection, and return what to pass to it."""
+    if _is_iterator(members):
+        return _checked(members, partial(mismatches.mismatch_among, collection=collection))
+    _require_comparable(mismatches.mismatch_of_members(members, collection))
+    return members
 
 
 def _in_this_order(collection: Any) -> Any:  # noqa: ANN401 - any value
@@ -327,10 +350,25 @@ class Observer:
     def container(self, place: int, value: Any) -> Any:  # noqa: ANN401 - any value
         """Take the second operand of `in`."""
         first = self._seen.pop(place, None)
-        if type(value) in {GeneratorType, map}:
-            return (self.right(place, it) for it in value if [self.left(place, first)])
+        if _is_iterator(value):
+            return _checked(value, partial(mismatches.mismatch, first))
         _require_comparable(mismatches.mismatch_among(first, value))
         return value
+
+    def combined(self, place: int, value: Any) -> Any:  # noqa: ANN401 - any value
+        """Take the second operand of `&`, `-` or `^`."""
+        return self.combined_with(self._seen.pop(place, None), value)
+
+    @staticmethod
+    def combined_with(first: object, value: Any) -> Any:  # noqa: ANN401 - any value
+        """Take both operands of those, or of `&=`, `-=` or `^=`. Return the second."""
+        is_of_sets = any(issubclass(type(it), AbstractSet | Counter) for it in (first, value))
+        return _matched_with(first, value) if is_of_sets else value
+
+    @staticmethod
+    def misjudged(said: str) -> NoReturn:
+        """Take the place of a condition whose form already decides its truth."""
+        _refuse(f"tests the truth of {said}")
 
     def key(self, place: int, value: Value) -> Value:
         """Take the text or number between square brackets."""
@@ -366,12 +404,11 @@ class Observer:
         self._require_visible(value, name)
         if function is setattr:
             self.assigned(value, "...")
-        if name in SEARCHING:
+        if name in SEARCHING or (name in REMOVING_A_KEY and issubclass(type(owner), Mapping)):
             self._seen[place] = None  # a second argument is only a default
             _require_comparable(mismatches.mismatch_among(value, owner))
-        elif type(owner) in UNORDERED:
-            if name not in {"add", "set", "union", "update"}:
-                _require_comparable(mismatches.mismatch_of_members(value, owner))
+        elif type(owner) in UNORDERED or name == "isdisjoint":  # the keys of a map have that too
+            return value if name in ADDING else _matched_with(owner, value)
         elif type(value) in UNORDERED:
             return _in_this_order(value) if self._goes_through(function, name) else value
         elif callable(value) and not isinstance(value, type):

@@ -15,6 +15,7 @@ from itertools import count
 from typing import Any
 
 from malachi_model.checker.versions.definitions import is_docstring
+from malachi_model.checker.versions.observing.conditions import misjudged_in
 from malachi_model.checker.versions.observing.output import helpers_in, is_hook, output_call_in
 from malachi_model.checker.versions.patching import OBSERVER
 
@@ -29,6 +30,8 @@ COMPARING: dict[type, str] = {
     ast.IsNot: "identical",
 }
 """The operators that have a hook of their own."""
+OF_SETS = (ast.BitAnd, ast.BitXor, ast.Sub)
+"""The operators that compare the members of two sets."""
 LOOK_UPS = frozenset({"get", "getattr", "pop"})
 PICKS = frozenset({"max", "min", "next"})
 """These return one of their arguments' members, not the result of the call that ran last."""
@@ -38,9 +41,10 @@ def with_hooks(tree: ast.Module) -> ast.Module:
     """Return a copy of a file's syntax that reports to its observer."""
     tree = deepcopy(tree)
     blind = {node for parent in ast.walk(tree) for node in _unordered_uses(parent)}
+    misjudged = misjudged_in(tree)
     # `_Origins` comes first, since it has to recognise a look-up as its author wrote it.
     places = count()
-    _Hooks(blind, places, helpers_in(tree)).visit(_Origins(places).visit(tree))
+    _Hooks(blind, misjudged, places, helpers_in(tree)).visit(_Origins(places).visit(tree))
     return ast.fix_missing_locations(tree)
 
 
@@ -171,8 +175,23 @@ def _returned_names(function: ast.FunctionDef) -> set[str]:
 class _Hooks(ast.NodeTransformer):
     """Hooks into calls, iterations, comparisons and assignments to attributes."""
 
-    def __init__(self, blind: set[ast.AST], places: Iterator[int], helpers: set[str]) -> None:
-        self._blind, self._places, self._helpers = blind, places, helpers
+    def __init__(
+        self,
+        blind: set[ast.AST],
+        misjudged: dict[ast.AST, str],
+        places: Iterator[int],
+        helpers: set[str],
+    ) -> None:
+        self._blind, self._misjudged = blind, misjudged
+        self._places, self._helpers = places, helpers
+
+    def visit(self, node: ast.AST) -> Any:  # noqa: ANN401 - a node of the same kind
+        hooked = super().visit(node)
+        if said := self._misjudged.get(node):
+            # The condition stays, so that the file has the same pieces of code with hooks.
+            either = ast.BoolOp(ast.Or(), [_hook("misjudged", node, said), hooked])
+            return ast.copy_location(either, node)
+        return hooked
 
     def generic_visit(self, node: ast.AST) -> ast.AST:
         # An annotation may be turned back into text.
@@ -210,7 +229,11 @@ class _Hooks(ast.NodeTransformer):
         return self._iterating_if(isinstance(node.targets[-1], ast.Tuple | ast.List), node)
 
     def visit_AugAssign(self, node: ast.AugAssign) -> Any:  # noqa: ANN401 - the same node
-        return self._iterating_if(isinstance(node.op, ast.Add), node)
+        first = _read_again(node.target) if isinstance(node.op, OF_SETS) else None
+        self._iterating_if(isinstance(node.op, ast.Add), node)
+        if first is not None and not isinstance(node.value, ast.Constant):
+            node.value = _hook("combined_with", node.value, first, node.value)
+        return node
 
     def visit_Dict(self, node: ast.Dict) -> ast.expr:
         self.generic_visit(node)
@@ -258,9 +281,9 @@ class _Hooks(ast.NodeTransformer):
 
     def visit_BinOp(self, node: ast.BinOp) -> ast.expr:
         self.generic_visit(node)
-        is_of_sets = isinstance(node.op, ast.BitAnd | ast.BitXor | ast.Sub)
+        is_of_sets = isinstance(node.op, OF_SETS)
         if is_of_sets and not any(isinstance(it, ast.Constant) for it in (node.left, node.right)):
-            node.left, node.right = self._paired(node.left, node.right, "right")
+            node.left, node.right = self._paired(node.left, node.right, "combined")
         return node
 
     def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
@@ -298,6 +321,17 @@ def _as_argument(place: int, value: ast.expr) -> ast.expr:
             return value
         case _:
             return _hook("argument", value, place, value)
+
+
+def _read_again(target: ast.expr) -> ast.expr | None:
+    """Return an expression for the value of a target, if that consists of names alone."""
+    match target:
+        case ast.Name(name):
+            return ast.Name(name, ast.Load())
+        case ast.Attribute(owner, name) if value := _read_again(owner):
+            return ast.Attribute(value, name, ast.Load())
+        case _:
+            return None
 
 
 def _is_plain(function: ast.expr) -> bool:

@@ -14,7 +14,11 @@ from typing import Any
 from malachi_model.checker.support.rule_errors import PACKAGE
 from malachi_model.checker.versions.tracing import tracing_builtins
 
-CLOCK = "reads the clock: make the timer an action, which may then happen at any moment"
+CLOCK = (
+    "reads the clock: make the timer an action, which may then happen at any moment."
+    " If it only measures a duration, log the time before and after instead,"
+    " as in `print(time.time())`"
+)
 CHOICE = "make the choice an argument, and list its values, so that the search tries each"
 CHANCE = f"calls `random`: {CHOICE}"
 PURE = frozenset(
