@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.servers.builds import Build, find_build
 from malachi_model.checker.conform.servers.causes import CAUSES
-from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES, Drawing
+from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES
 from malachi_model.checker.conform.servers.following import Following
 from malachi_model.checker.conform.servers.schedules import Schedule
 from malachi_model.checker.conform.servers.stored_schedules import stored_schedules, variation_of
@@ -176,9 +176,7 @@ def random_task(request: Request, number: int) -> Task:
     if varied and not remainder:
         schedule = variation_of(varied[turn % len(varied)].schedule, seed)
         return Task(RANDOM, name, partial(Bench.try_schedule, schedule=schedule))
-    return Task(
-        RANDOM, name, lambda bench: bench.judge(Drawing(bench.vm, seed, request.moves).play())
-    )
+    return Task(RANDOM, name, partial(Bench.try_random, seed=seed, moves=request.moves))
 
 
 class Workers:

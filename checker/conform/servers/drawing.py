@@ -4,8 +4,8 @@ A run is a few *episodes*. Each starts something, lets it get part of the way, d
 perhaps ends a fault. Three ideas make a narrow race likely:
 
 - A run uses only a few kinds of request and of fault (swarm testing), so those meet each other.
-- A fault is aimed. The scheduler stops just before a message that has been rare in this run, such
-  as a fence or a repair, and the fault hits one end of that message.
+- A fault is aimed. The scheduler stops just before a message that an idle cluster does not
+  send, such as a fence or a repair, and the fault hits one end of that message.
 - The links can have fixed priorities that change at a few points, as threads have in PCT.
 
 A run depends only on its seed, and not on the runs before it.
@@ -60,7 +60,8 @@ TOPICS = ("t", "u", "v", "w", "x", "y")
 SMALL_SEGMENTS, GROUP_COMMIT, BATCH_FORMAT = 0.5, 0.2, 0.3
 ROLLS_BY_AGE, EXPIRY, PRIORITIES = 0.2, 0.25, 0.4
 """The shares of the runs that have each."""
-AIMED, ONE_MORE_FAULT, RESTART, MEND = 0.4, 0.45, 0.35, 0.25
+AIMED, RESTART, MEND, EARLY_ROLL = 0.55, 0.35, 0.25, 0.5
+FAULT, FAULT_AT_A_RARE_MESSAGE, ONE_MORE_FAULT = 0.45, 0.8, 0.35
 """The chances in an episode."""
 ON_A_MESSAGE = 0.75
 
@@ -97,20 +98,39 @@ def _some(
     return [_pick(random, weights) for _ in range(random.randint(1, most))] if weights else []
 
 
-class Drawing:
-    """The random choices of one run."""
+def routine_labels(vm: Vm) -> list[str]:
+    """Return the labels of the messages that an idle cluster with records keeps sending."""
+    run = Run(vm, Setup(), is_traced=True)
+    for move in (("produce", "n1"), ("wait", 0), ("roll", "n1"), ("wait", 0), ("produce", "n1")):
+        run.make(move)
+    run.make(("wait", REFRESH_MS))
+    idle_from = len(run.history.events)
+    run.make(("wait", PASS_MS))
+    return sorted({it["label"] for it in run.history.events[idle_from:] if "label" in it})
 
-    def __init__(self, vm: Vm, seed: str, allowed: Collection[str]) -> None:
+
+class Drawing:
+    """The random choices of one run. Faults are never aimed at the labels in `routine`."""
+
+    def __init__(
+        self, vm: Vm, seed: str, allowed: Collection[str], routine: Collection[str] = ()
+    ) -> None:
         self._random = random = Random(seed)  # noqa: S311 - no secret
         self.run = Run(vm, draw_setup(random))
         self._requests = [*["produce"] * 5, *["consume"] * 2, *_some(random, REQUESTS, allowed, 3)]
         self._faults = _some(random, FAULTS, allowed, 4)
         self._has_priorities = random.random() < PRIORITIES
+        self._routine = routine
 
     def play(self) -> Run:
         """Play the run to its end."""
-        self.run.make(("produce", self._node()))
-        for _ in range(self._random.randint(2, 10)):
+        # Most jobs have nothing to do until there are records, and often sealed segments.
+        for _ in range(self._random.randint(0, 3)):
+            self.run.make(("produce", self._node()))
+            self.run.make(("wait", self._random.choice((0, 12, REFRESH_MS))))
+            if "roll" in self._requests and self._random.random() < EARLY_ROLL:
+                self.run.make(("roll", self._node()))
+        for _ in range(self._random.randint(2, 9)):
             self._episode()
         self.run.finish()
         return self.run
@@ -121,12 +141,14 @@ class Drawing:
             run.make(("priorities", random.randrange(1, 1000)))
         for _ in range(random.choice((0, 1, 1, 1, 2, 3))):
             run.make(self._request())
-        if random.random() < AIMED:
-            run.aim(random.randrange(1000))
-        else:
-            run.make(("step", random.choice((0, 1, 2, 2, 3, 4, 6))))
-        while self._faults and random.random() < ONE_MORE_FAULT:
+        chance = FAULT
+        if random.random() >= AIMED:
+            run.make(("step", random.choice((0, 0, 1, 2, 2, 3, 4, 6))))
+        elif run.aim(random.randrange(1000), self._routine):
+            chance = FAULT_AT_A_RARE_MESSAGE
+        while self._faults and random.random() < chance:
             run.make(self._fault(random.choice(self._faults)))
+            chance = ONE_MORE_FAULT
         run.make(("wait", _pick(random, PAUSES_MS)))
         down = [node for node in run.cluster.nodes if node not in run.cluster.up]
         if down and random.random() < RESTART:
@@ -161,7 +183,7 @@ class Drawing:
             case "NODE SERVER":
                 return name, node, _pick(random, SERVERS)
             case "NODE NUMBER":
-                numbers = range(1, len(self.run.history.records) + 1)
+                numbers = range(1, len(self.run.history.records) + 2)
                 sealed = [it for it in numbers if self.run.is_sealed(f"rec-{it}")]
                 return name, node, random.choice(sealed if sealed and name == "damage" else numbers)
             case _:

@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
@@ -107,13 +107,17 @@ class Run:
             self._make_progress(move)
         self._end_move(move)
 
-    def aim(self, seed: int) -> None:
-        """Run until a rare message is about to arrive, and note the move that repeats this."""
+    def aim(self, seed: int, routine: Collection[str]) -> bool:
+        """Run until a rare message is about to arrive, and note the move that repeats this.
+
+        Return False if none has come in a pass of healing.
+        """
         time, position = self.cluster.time, len(self.history.events)
-        stop = self.cluster.run(PASS_MS, ["rare", seed])["stop"]
+        stop = self.cluster.run(PASS_MS, ["rare", seed, [*routine]])["stop"]
         move = ("until", *stop[2:]) if stop else ("wait", PASS_MS)
         self._note_move(move, time, position)
         self._end_move(move)
+        return bool(stop)
 
     def _end_move(self, move: Move) -> None:
         if move[0] == "wait":

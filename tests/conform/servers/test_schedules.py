@@ -138,7 +138,7 @@ def test_every_third_random_run_varies_a_fixed_bug(tmp_path):
 
     plays = [random_task(request, number).play for number in range(6)]
 
-    varied = [it.keywords["schedule"] for it in plays if hasattr(it, "keywords")]
+    varied = [it.keywords["schedule"] for it in plays if "schedule" in it.keywords]
     assert [schedule.setup.nodes for schedule in varied] == [4, 4]
     assert varied[0] != varied[1]
 

@@ -21,7 +21,6 @@ defmodule Scheduler.Session do
   # The order of atoms in a map depends on when they were made, so these exist from the start.
   @nodes Map.new(~w(cp n1 n2 n3 n4 n5)a, &{Atom.to_string(&1), &1})
   @most_events 100_000
-  @rare 6
 
   def main([cache, data | beams]) do
     :logger.set_primary_config(:level, :none)
@@ -187,9 +186,10 @@ defmodule Scheduler.Session do
     arrivals(world, limits, label) + 1 >= count
   end
 
-  # Heartbeats soon stop being rare, so this finds the messages of a failover or a repair.
-  defp stop?(["rare", seed], {_, label}, world, _limits) do
-    Map.get(world.arrived, label, 0) < @rare and :erlang.phash2({seed, world.steps}, 4) == 0
+  # The more often a label has arrived, the less likely is a stop at it.
+  defp stop?(["rare", seed, routine], {_, label}, world, _limits) do
+    odds = 3 + Map.get(world.arrived, label, 0)
+    label not in routine and :erlang.phash2({seed, world.steps}, odds) == 0
   end
 
   defp stop?(_stop, _next, _world, _limits), do: false
