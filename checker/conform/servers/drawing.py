@@ -47,6 +47,7 @@ FAULTS = {
     "isolate": 1,
     "freeze": 1,
     "blackout": 1,
+    "outage": 1,
 }
 OPTIONAL = ("split", "wipe", "damage-active")
 """With these, unchanged v0.30.0 has violations whose causes `causes` does not know."""
@@ -58,7 +59,7 @@ PAUSES_MS = {0: 6, 12: 1, 300: 1, REFRESH_MS: 3, 2_500: 1, PASS_MS: 2}
 TOPICS = ("t", "u", "v", "w", "x", "y")
 
 SMALL_SEGMENTS, GROUP_COMMIT, BATCH_FORMAT = 0.5, 0.2, 0.3
-ROLLS_BY_AGE, EXPIRY, PRIORITIES = 0.2, 0.25, 0.4
+ROLLS_BY_AGE, EXPIRY, PRIORITIES, LAST_OUTAGE = 0.2, 0.25, 0.4, 0.12
 """The shares of the runs that have each."""
 AIMED, RESTART, MEND, EARLY_ROLL = 0.55, 0.35, 0.25, 0.5
 FAULT, FAULT_AT_A_RARE_MESSAGE, ONE_MORE_FAULT = 0.45, 0.8, 0.35
@@ -120,7 +121,7 @@ class Drawing:
         self._requests = [*["produce"] * 5, *["consume"] * 2, *_some(random, REQUESTS, allowed, 3)]
         self._faults = _some(random, FAULTS, allowed, 4)
         self._has_priorities = random.random() < PRIORITIES
-        self._routine = routine
+        self._routine, self._may_end_cold = routine, "outage" in allowed
 
     def play(self) -> Run:
         """Play the run to its end."""
@@ -132,6 +133,9 @@ class Drawing:
                 self.run.make(("roll", self._node()))
         for _ in range(self._random.randint(2, 9)):
             self._episode()
+        # Whatever a run has done must also be right without what the nodes keep in memory.
+        if self._may_end_cold and self._random.random() < LAST_OUTAGE:
+            self.run.make(("outage",))
         self.run.finish()
         return self.run
 
@@ -174,12 +178,13 @@ class Drawing:
             ends = random.choice([cluster.waiting[0], random.choice(cluster.waiting)])[:2]
         node = random.choice([end for end in ends if end != CONTROL_PLANE])
         match KINDS[name].arguments:
+            case "":
+                return (name,)
             case "END END":
                 return name, *ends
-            case "NODE NODE" if others := cluster.others(node):
-                return name, node, random.choice(others)
             case "NODE NODE":
-                return "wait", 0
+                others = cluster.others(node)
+                return (name, node, random.choice(others)) if others else ("wait", 0)
             case "NODE SERVER":
                 return name, node, _pick(random, SERVERS)
             case "NODE NUMBER":

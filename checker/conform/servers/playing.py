@@ -199,6 +199,11 @@ class Run:
             case "blackout", node:
                 cluster.crash(node)
                 cluster.ask("lose_power", node)
+            case ("outage",):
+                for node in cluster.nodes:
+                    self._make_fault(("blackout", node))
+                for node in cluster.nodes:
+                    cluster.start(node)
             case "freeze", node:
                 cluster.freeze(node)
             case ("stall" | "kill") as name, node, server:

@@ -66,6 +66,7 @@ FAULTS = {
     "crash": Kind("NODE", "{0} stops"),
     "restart": Kind("NODE", "{0} restarts"),
     "blackout": Kind("NODE", "{0} loses power, and with it what was not flushed"),
+    "outage": Kind("", "all nodes lose power, and start again"),
     "freeze": Kind("NODE", "{0} freezes"),
     "stall": Kind("NODE SERVER", "the {1} of {0} freezes"),
     "kill": Kind("NODE SERVER", "the {1} of {0} is killed, and its supervisor restarts it"),
