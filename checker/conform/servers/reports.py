@@ -162,6 +162,8 @@ def _limits(outcome: Outcome) -> Iterator[str]:
         unused = [name for name in unused if name not in left_out]
         if left_out:
             yield f"Random runs leave out {listed(left_out)}."
+    if outcome.failure and outcome.request.base is None:
+        yield "Only --base can show that your main branch lacks this violation."
     yield f"Not exercised: {listed([*unused, *NEVER_RUN])}."
     if names := judging.not_judged():
         yield f"Not judged: {listed(names)}."
