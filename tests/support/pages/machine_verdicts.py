@@ -96,9 +96,14 @@ def is_judged_in(scope, invariant):
     )
 
 
+def with_enough_nodes(scope):
+    """Give a budget of today with two stops the third node that may then have to lead."""
+    return f"{scope},frontends=3" if "stop=2" in scope and scope_named(scope) is None else scope
+
+
 def verdict_on(invariant, protocol, listed):
     """Return what the listed budgets say about an invariant."""
-    for scope in map(SCOPE_NAMES[protocol].format, listed):
+    for scope in map(with_enough_nodes, map(SCOPE_NAMES[protocol].format, listed)):
         if is_judged_in(scope, invariant) and (found := deciding_search(scope, invariant)).violated:
             return Verdict(found)
     if invariant == "owed_roll_ends":
