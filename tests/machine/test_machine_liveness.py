@@ -12,13 +12,14 @@ from malachi_model.checker.machine import traced_graph
 from malachi_model.checker.machine.budgets import ANY, BUDGETED, has_to_end
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import optional_modules
-from malachi_model.checker.machine.scopes.machine_scopes import start_of
+from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.added_invariants import with_leads_to, with_own_invariants
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.state import Step
 from tests.support.machine.fair_cycles import FairGraph
 from tests.support.machine.owed_roll import model_after_expiry
 
@@ -256,3 +257,13 @@ def test_an_action_property_that_fails_first_comes_before_an_invariant():
     result = check("machine:produce=2,roll=1", invariants=[nothing_is_fenced])
 
     assert (result.invariant, len(result.steps)) == ("nothing_is_fenced", 3)
+
+
+def test_a_coordinator_begins_no_failover_while_its_own_is_under_way():
+    """[TDY-35] Otherwise the fences of ever new passes could keep its seal waiting."""
+    state = start_of(parse_machine("machine:produce=1,callers=today"))
+    state = invariants.run(state, ("f1",), actions.produce, b"0")
+    stalled = actions.take(state, Step(actions.fail_over, ("b1",), "f1", 0))
+
+    assert actions.take(stalled, Step(actions.seal_orphans, (), "f1", 0)) is None
+    assert actions.take(stalled, Step(actions.seal_orphans, (), "f2", 0)) is not None
