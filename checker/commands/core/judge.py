@@ -44,7 +44,6 @@ from malachi_model.checker.support.verdicts import (
     the_protocol,
 )
 from malachi_model.checker.support.wording import cut_middle
-from malachi_model.reference.releases import NAMED
 
 if TYPE_CHECKING:
     from malachi_model.checker.protocols.protocols import Protocol
@@ -171,7 +170,7 @@ def judge(
 
 def refuse_other_protocol(options: Mapping[str, Any], groups: Sequence[FileGroup]) -> None:
     """Raise CommandError if a release or the target is chosen, and a file is of another."""
-    if (chosen := options["protocol_name"]) not in {*NAMED, "target"}:
+    if (chosen := options["protocol_name"]) in {None, "documented", "repaired"}:
         return
     from malachi_model.checker.protocols import protocols  # noqa: PLC0415 - logs need none
 

@@ -12,15 +12,17 @@ import pytest
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.fixes.fix_check import TODAY, script_named
+from malachi_model.checker.model.malachi.fixes.fix_check import script_named
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer, exemptions
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
+from malachi_model.reference.releases import OLDEST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.values import replace
@@ -131,7 +133,7 @@ def test_fetch_topic_does_not_excuse_a_reversed_journal(monkeypatch):
 def test_a_follower_may_serve_what_a_sealed_segments_primary_lacks_but_only_once():
     """A roll seals at 3, which only b1 has. A late failover then makes b2, with 1, the primary."""
     script = script_named(
-        "run:brokers=3,replicas=3,frontends=3,callers=today,messages=apart,steps="
+        "run:brokers=3,replicas=3,frontends=3,callers=v0.28.3,messages=apart,steps="
         "1: f1 produces a0 at once; 2: f2 fails over from b1; 2: goes on;"
         " 3: f1 produces b0 c0 at once; 4: f1 rolls at once; 2: goes on;"
         " 5: a new consumer reads in pages of 9 through f1 at once"
@@ -148,8 +150,10 @@ def test_a_follower_may_serve_what_a_sealed_segments_primary_lacks_but_only_once
         return {violation.invariant for violation in player.violations}
 
     between = "a_page_delivers_what_is_stored_between_its_cursors"
-    assert between not in violated(TODAY)
-    assert between in violated(with_changes(TODAY, {"serve": serve_twice}))
+    assert between not in violated(todays_rules_with((), release=OLDEST))
+    assert between in violated(
+        with_changes(todays_rules_with((), release=OLDEST), {"serve": serve_twice})
+    )
 
 
 def test_nothing_is_exempt_with_all_repairs_or_with_none():
