@@ -133,7 +133,7 @@ def _title(protocols: Sequence[Protocol], left_out: Sequence[Protocol]) -> str:
     if set(protocols) >= set(all_protocols()):
         return f"all {len(protocols)} protocols{today}"
     if {*protocols, *left_out} >= set(all_protocols()):
-        return f"{len(protocols)} protocols{today}"
+        return f"{len(protocols)} protocols"  # a sample for a hook, whose lines have to be short
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
     return protocols[0].title if len(names) == 1 else f"{listed(names)} protocols{today}"
 

@@ -263,8 +263,7 @@ def _register(
     if not isinstance(reply, LOST_RACE):
         return view, reply
     if isinstance(view, OutdatedView):
-        ahead = view.ahead
-        view = View(view.ring, view.vnodes, view.ring_bits)
+        view, ahead = held, view.ahead
     else:  # the reply has brought the control plane's own state
         ahead = segments_ahead(view, request)
     if ahead:

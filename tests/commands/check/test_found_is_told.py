@@ -90,7 +90,8 @@ def test_a_plain_check_does_not_pass_what_its_symbolic_search_has_found(monkeypa
         result = machine_jobs.search_all_numbers(plan.searcher, [SMALL])
 
     if is_replayed:
-        assert "65,537" in result.search.report.trace.remark
+        # With the two batches that are written and read at rest, that is above 65,536.
+        assert "21,846" in result.search.report.trace.remark
     else:
         items = [Passed("the scopes", 1, "scope"), *result.items]
         assert conclude(Checklist("", "", items)).verdict == "UNDECIDED"

@@ -34,7 +34,7 @@ def test_a_harm_that_is_on_no_triggered_bugs_list_passes_if_a_fix_cures_it(capsy
 
 def test_a_triggered_bug_is_no_excuse_if_no_fix_helps(capsys, monkeypatch):
     assert run(HARMED) == Exit.OK
-    monkeypatch.setattr(experiments, "fixes_of", lambda _: frozenset({"keep-topics"}))
+    monkeypatch.setattr(experiments, "fixes_of", lambda *_, **__: frozenset({"keep-topics"}))
 
     assert run(HARMED) == Exit.BROKEN
     assert "matches none of the known bugs" in capsys.readouterr().out
