@@ -3,17 +3,20 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.report_files import applied_configuration
-from malachi_model.reference.releases import NEWEST
+from malachi_model.checker.support.wording import listed
+from malachi_model.reference.releases import NEWEST, RELEASES
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 
 
-def configured_fixes(config: Path | None) -> DeclaredFixes | None:
+def configured_fixes(config: Path | None, *, chooses_release: bool = False) -> DeclaredFixes | None:
     """Return the setting of the named or the default file, if it has one. Raises CommandError.
 
     It is for the release that the file names. With today's protocol, a missing list is empty.
+    With `chooses_release`, a file that names none is for the newest release that has all its bugs.
     """
     path = config or applied_configuration()
     if path is None:
@@ -25,4 +28,19 @@ def configured_fixes(config: Path | None) -> DeclaredFixes | None:
     settings = read_configuration(path)
     default = NO_FIXES if settings.get("protocol") == "today" else None
     fixed: DeclaredFixes | None = settings.get("fixed", default)
-    return fixed if fixed is None else fixed.on(settings.get("release", NEWEST))
+    if fixed is None:
+        return None
+    fixed = fixed.on(settings.get("release", NEWEST))
+    if not chooses_release or "release" in settings or not fixed.closed:
+        return fixed
+    # Fixes that belong together were written against the code that still had all those bugs.
+    earlier = (fixed.on(release) for release in reversed(RELEASES))
+    whole = next((it for it in earlier if not it.closed), None)
+    if whole is None:
+        return fixed
+    bugs = listed([fix.bug.name for fix in fixed.closed])
+    complain(
+        f"Note: Malachi has fixed {bugs}, so `fixed` is checked on {whole.release.version}."
+        f' To check it on {NEWEST.version}, add release = "{NEWEST.version}" to the configuration.'
+    )
+    return whole

@@ -134,10 +134,12 @@ def _refuse_options_for_files(request: Request, scopes: Sequence[Scope]) -> None
 
 def _with_fixes(plan: Plan) -> tuple[Plan, DeclaredFixes | None]:
     """Put the setting `fixed` into the scopes of today's protocol. Return it if it applies."""
-    request, fixed = plan.request, configured_fixes(plan.request.config)
+    request = plan.request
+    is_release_open = not (request.names or request.protocol_name)
+    fixed = configured_fixes(request.config, chooses_release=is_release_open)
     if fixed is None:
         return plan, None
-    if fixed and fixed.release != NEWEST and not (request.names or request.protocol_name):
+    if fixed and fixed.release != NEWEST and is_release_open:
         configured = protocol_of_release(fixed.release)
         plan = replace(plan, scopes=selected_scopes.with_protocol(configured, plan.scopes, ()))
     fixed = fixed.on(_release_of(plan))

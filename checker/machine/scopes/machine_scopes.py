@@ -18,6 +18,7 @@ from malachi_model.checker.machine.budgets import (
     sender_of,
     times_of,
 )
+from malachi_model.checker.machine.bug_files import on_release
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.labels import format_state
 from malachi_model.checker.machine.layers import extended
@@ -51,7 +52,7 @@ from malachi_model.reference.machine.state import (
     Step,
     initial,
 )
-from malachi_model.reference.releases import NAMED
+from malachi_model.reference.releases import NAMED, NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
 # These only refuse a model, which then has no result, or serve a search that is never cached.
@@ -114,7 +115,7 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
     settings = MachineSettings(budget, added, callers, parsed.repairs, constants, defects)
     own_actions = tuple(action for action in experiment.new_actions if action in budget)
     settings = replace(settings, own_actions=own_actions, is_any_size=is_any_size)
-    if unchecked := scope_entries().get(name, {}).get("unchecked"):
+    if unchecked := scope_entries().get(on_release(name, NEWEST), {}).get("unchecked"):
         settings = replace(settings, unchecked=tuple(unchecked))
     mistake = _mistake_in_fixes(settings, fixed_features) or _mistake_in_cluster(settings)
     return mistake or replace(settings, fixed_features=fixed_features)
@@ -213,7 +214,7 @@ def with_faults_anywhere(scope: Scope) -> Scope | None:
     Our own rules treat all followers alike, so the faults list only a few. Other code may not.
     """
     settings = scope.machine
-    is_exempt = scope_entries().get(scope.name, {}).get("spares_brokers")
+    is_exempt = scope_entries().get(on_release(scope.name, NEWEST), {}).get("spares_brokers")
     if settings is None or is_exempt or "anywhere" in settings.constants:
         return None
     if not any(names_a_broker(word) for word, times in settings.budget.items() if times):
