@@ -136,6 +136,17 @@ class Record:
             and name not in called
         }
 
+    def _unused_constants(self, covered: Collection[str]) -> set[str]:
+        """Return the constants that none of some definitions reads, so no result needs them."""
+        read = set[str]()
+        for node in (node for name in covered for node in ast.walk(self.definitions[name].node)):
+            if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
+                read.add(node.id)
+            elif isinstance(node, ast.Attribute):
+                read.add(node.attr)
+        words = {name: name.rpartition(".")[2] for name in covered}
+        return {name for name, word in words.items() if word.isupper() and word not in read}
+
     def running_edits(self) -> list[str]:
         """Return the obligations that an edit touches, cheapest first."""
         return [
@@ -177,6 +188,7 @@ class Record:
         obligations = {name: new.get(name) or self.obligations[name] for name in names}
         called = {name for result in obligations.values() for name in result["called"].split()}
         covered = self.definitions.keys() - self.functions_outside(called)
+        covered -= self._unused_constants(covered)
         saved = {
             "prover": self._prover,
             "obligations": obligations,

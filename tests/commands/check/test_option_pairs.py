@@ -23,7 +23,7 @@ from tests.support.outputs.schemas import validator
 BUDGET = "machine:produce=1,callers=today"
 FILES = {
     "mine.py": "def produce_plan(original, *given):\n    return original(*given)\n",
-    "ask.py": "def begun(state):\n    return state.produced > 0\n\n\n"
+    "ask.py": "def begun(state):\n    return bool(state.disks)\n\n\n"
     "def done(state):\n    return bool(state.acknowledged)\n\n\n"
     "def bounded(state):\n    return len(state.live) <= 9\n\n\n"
     "def idle(state):\n    return not state.acknowledged\n",
