@@ -13,6 +13,7 @@ from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.protocols.protocols import REPAIRED, chosen_protocol
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.releases import NEWEST
 from malachi_model.spec.vocabulary import START, HistoryPage
 from tests.support.pages.guarantee_runs import WITNESSES, Witness
 
@@ -39,9 +40,13 @@ DEFECTS = {
 """For each invariant that no protocol violates, a step and a wrong rule that do."""
 
 
+def fixes_for(witness, protocol):
+    return fixes_of(witness.bug_in(protocol), NEWEST.version if protocol.callers == "today" else "")
+
+
 def has_fix(witness, protocol):
     """A local fix, unlike a repair, can only be put into today's rules."""
-    fixes = fixes_of(witness.bug)
+    fixes = fixes_for(witness, protocol)
     return fixes and (protocol.callers == "today" or fixes <= {*REPAIRED.repairs})
 
 
@@ -52,7 +57,7 @@ def test_check_shows_the_violation_of_a_witness(witness, protocol):
 
 @pytest.mark.parametrize(("witness", "protocol"), [case for case in CASES if has_fix(*case.values)])
 def test_the_fix_of_its_bug_cures_a_witness(witness, protocol):
-    fixed = rules_for_callers(protocol.callers, fixes_of(witness.bug))
+    fixed = rules_for_callers(protocol.callers, fixes_for(witness, protocol))
 
     assert witness.invariant not in witness.play(protocol, fixed).violated
 
