@@ -51,7 +51,7 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
 
 def test_each_scope_is_listed_under_the_one_protocol_that_it_searches(capsys):
     names = {}
-    for protocol in ("documented", "today", "repaired", "target"):
+    for protocol in ("documented", "today", "v0.28.3", "repaired", "target"):
         assert run(["scopes", "--protocol", protocol, "--format", "json"]) == 0
         names[protocol] = [each["name"] for each in json.loads(capsys.readouterr().out)["scopes"]]
 

@@ -18,6 +18,7 @@ from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_
 from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.releases import NAMED
 
 MARKS: dict[Level | None, str] = {
     Level.QUICK: "*",
@@ -37,7 +38,7 @@ FAMILIES = {
 @click.command()
 @click.option(
     "--protocol",
-    type=click.Choice(("documented", "today", "repaired", "target")),
+    type=click.Choice(("documented", *NAMED, "repaired", "target")),
     help="List only the scopes of this protocol.",
 )
 @click.option("--all", "shows_all", is_flag=True, help="List each scope, with its mode and size.")
@@ -48,8 +49,8 @@ def scopes(protocol: str | None, form: Format, shows_all: bool = False) -> None:
     A scope is a small cluster with limits on its nodes, records and faults, so that a search can
     visit all of its states. With --all, --protocol or JSON, each scope is listed.
     """
-    chosen_protocol(protocol)  # it refuses that of a missing extension
-    listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope).name}]
+    chosen = chosen_protocol(protocol)  # it refuses that of a missing extension
+    listed = [it for it in ALL_SCOPES if chosen is None or chosen.name == protocol_of(it).name]
     if form == "json":
         write_json("scopes", {"scopes": [scope_json(scope) for scope in listed]})
         return
@@ -58,7 +59,7 @@ def scopes(protocol: str | None, form: Format, shows_all: bool = False) -> None:
         return
     # A budget that is spelt out has a long name, which should not widen every other row.
     named = [scope for scope in listed if not scope.name.startswith("machine:")]
-    width = max(len(scope.name) for scope in named)
+    width = max((len(scope.name) for scope in named), default=0)
     mode_width = max(len(scope.mode or "") for scope in listed)
     for scope in listed:
         marks = (
@@ -84,7 +85,7 @@ def overview_lines(listed: Sequence[Scope]) -> Iterator[str]:
         elif any(map(usage_of, entry.get("budget", ()))):
             with_modules.append(name)
         elif "budget" in entry and name.removeprefix("machine-") not in BUGS:
-            yield f"  {name:<26} {','.join(f'{key}={n}' for key, n in entry['budget'].items())}"
+            yield f"  {name:<17} {','.join(f'{key}={n}' for key, n in entry['budget'].items())}"
     yield f"These have fair timers, and check liveness: {', '.join(with_timers)}."
     optional = f"These have optional modules: {', '.join(with_modules)}."
     yield from wrap(optional, 100, break_on_hyphens=False)
