@@ -16,15 +16,13 @@ from malachi_model.checker.support.output import make_folder
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import unknown
 
-type AnyPath = str | PathLike[str]
-
 
 def check_servers(
-    checkout: AnyPath = ".",
+    checkout: str | PathLike[str] = ".",
     *,
-    base: AnyPath | None = None,
+    base: str | PathLike[str] | None = None,
     fixed: Collection[str] = (),
-    schedules: Iterable[AnyPath] = (),
+    schedules: Iterable[str | PathLike[str]] = (),
     walks: int | None = None,
     stored: bool = True,
     runs: int | None = None,
@@ -34,8 +32,8 @@ def check_servers(
     without: Collection[str] = (),
     jobs: int | None = None,
     shrink: bool = True,
-    out: AnyPath | None = None,
-    driver: AnyPath | None = None,
+    out: str | PathLike[str] | None = None,
+    driver: str | PathLike[str] | None = None,
 ) -> ServersResult:
     """Test the servers of a compiled checkout of Malachi under our scheduler.
 

@@ -263,7 +263,8 @@ def _register(
     if not isinstance(reply, LOST_RACE):
         return view, reply
     if isinstance(view, OutdatedView):
-        view, ahead = held, view.ahead
+        ahead = view.ahead
+        view = held
     else:  # the reply has brought the control plane's own state
         ahead = segments_ahead(view, request)
     if ahead:

@@ -92,11 +92,10 @@ def test_a_frontend_opens_with_every_option_that_it_is_given() -> None:
     )
 
 
-def test_a_frontend_opens_with_one_replica_and_hard_placement_by_default() -> None:
-    """[PLC-3] The hard policy refuses replicas that cover too few failure domains."""
-    assert frontends.open(brokers=[B1]).options == Options((B1,))
+def test_a_frontend_opens_with_one_replica_and_soft_placement_by_default() -> None:
+    """[PLC-3] The soft policy accepts replicas that cover too few failure domains."""
+    assert frontends.open(brokers=[B1]).options == Options((B1,), placement_policy="soft")
     assert Options((B1,)).replication_factor == 1
-    assert Options((B1,)).placement_policy == "hard"
 
 
 def test_a_placement_without_a_policy_accepts_too_few_domains() -> None:

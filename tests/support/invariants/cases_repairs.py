@@ -177,13 +177,14 @@ TABLE = {
         [((A, B), {A: 2, B: 1}, 2), ((A, B), {C: 1}, None)],
         [((A, B), {B: 1}, None), ((A, B), {A: 2, B: 1}, 1)],
     ),
-    # Arguments: replicas, live, damaged, reached, goes_on
+    # Arguments: replicas, live, damaged, reached, goes_on, seals_the_fenced
     repairs.a_failover_goes_on_exactly_with_enough_fences: (
         [
             ((C, A, B), BOTH, NONE, BOTH, True),
             ((A, B), ONE, NONE, ONE, True),
             ((A, B, C), ALL, ONE, ALL, True),
             ((A, B, C), BOTH, NONE, BOTH, False),
+            ((A, B, C), ALL, NONE, ALL, True, True),
         ],
         [((C, A, B), BOTH, NONE, ONE, True), ((C, A, B), BOTH, ONE, BOTH, True)],
     ),

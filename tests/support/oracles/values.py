@@ -103,6 +103,7 @@ def frontend(
         replication_factor=copies,
         segment_max_bytes=ByteSize(max_bytes),
         min_domains=min_domains,
+        placement_policy="hard",
         view=view_after(CREATE, *commands),
     )
 

@@ -174,7 +174,9 @@ def test_the_chapter_the_bugs_and_the_code_name_the_same_repairs():
         (name, rule_id, tuple(re.findall("`(.+?)`", needs))) for name, rule_id, needs in rows
     ] == [(each.name, each.rule_id, each.needs) for each in REPAIRS.values()]
     assert all(clause_of(each.rule_id).sentence for each in REPAIRS.values())
-    assert {(each.protocol_bug, each.repair) for _, each in OPENINGS if each.repair} == {
+    # What a closed bug has left to another one keeps the repair of the closed one.
+    own = [each for _, each in OPENINGS if each.repair and not each.left_by]
+    assert {(each.protocol_bug, each.repair) for each in own} == {
         (each.name, repair) for each in PROTOCOL_BUGS for repair in each.repairs
     }
     bugs = (*PROTOCOL_BUGS, BUGS["short-set"])

@@ -18,6 +18,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
@@ -41,7 +42,7 @@ def told(*acts, callers="today", **settings):
     space = ScriptSpace(
         script,
         0,
-        Stepper(script.setup, with_todays_behaviour(RAFT) if callers == "today" else RAFT),
+        Stepper(script.setup, protocol_rules(callers, frozenset())),
     )
     state, labels = space.first, []
     while moves := space.moves(state):
@@ -145,10 +146,12 @@ def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
         "f1 deletes t and creates it again",
     )
     read = "the consumer reads through f1"
-    said = told(*old, "f1 restarts", "f1 produces c0", read, "f1 produces d0 e0", read)
+    acts = (*old, "f1 restarts", "f1 produces c0", read, "f1 produces d0 e0", read)
+    said = told(*acts, callers="v0.28.3")
 
     assert said[-3] == "r0 gives nothing, then invalid_position"
     assert said[-1] == "r0 gives e0; not delivered: c0 d0"
+    assert told(*acts)[-3] == "r1 gives c0", "since v0.30.0, the new topic has a new range"
 
 
 @pytest.mark.parametrize(("callers", "is_broken"), [("documented", True), ("today", False)])
