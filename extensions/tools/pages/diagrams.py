@@ -316,6 +316,8 @@ def package_name(root: Path, words: tuple[str, ...]) -> str:
     """Return the dotted name of a module's package, cut to at most two components."""
     if words[:3] == ("checker", "machine", "scopes"):  # that layer lies between two of the models
         return "checker.model"
+    if words[:2] == ("reference", "releases"):  # they lie between the rules and `variants.py`
+        return "reference"
     first = words[:2]
     return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
 

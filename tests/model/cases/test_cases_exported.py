@@ -370,4 +370,4 @@ def test_the_verdict_on_a_saved_run_of_todays_protocol_names_that_protocol(tmp_p
     capsys.readouterr()
 
     assert run(["judge", str(tmp_path / "client-horizon-wait-callers-today.toml")]) == Exit.OK
-    assert "(today's protocol;" in capsys.readouterr().out
+    assert "(today's protocol, Malachi v0.30.0;" in capsys.readouterr().out
