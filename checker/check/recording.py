@@ -127,8 +127,7 @@ def accept_rules(results: Results) -> None:
     ]
     whole_check = "To try all of the edit and accept it: malachi-model check --record"
     if results.edit_outcome in {"not exercised", "unfinished"}:
-        code = Exit.UNFINISHED if results.edit_outcome == "unfinished" else Exit.UNDETERMINED
-        _refuse(results, f"{NO_RULES} part of the edit was not tried", code)
+        _refuse(results, f"{NO_RULES} part of the edit was not tried")
     elif results.request.shard and results.request.shard.total > 1 and results.plan.edit:
         reason = f"{NO_RULES} a shard does only a part of the check"
         _refuse(results, reason, Exit.UNDETERMINED, whole_check)

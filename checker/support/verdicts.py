@@ -185,7 +185,9 @@ def without_early_doubts(items: Sequence[Item]) -> list[Item]:
 
     The rest of the work might have reached that code, so its author is not to blame.
     """
-    if Exit.UNFINISHED not in map(_exit_code_of, items):
+    # A refusal to record follows from the other items, and says nothing about the work.
+    of_work = (item for item in items if getattr(item, "kind", "") != "not recorded")
+    if Exit.UNFINISHED not in map(_exit_code_of, of_work):
         return list(items)
     return [
         Untested(item.name, CUT_SHORT, Exit.UNFINISHED, "unfinished", item.is_optional)
