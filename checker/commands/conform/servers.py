@@ -7,7 +7,7 @@ import click
 
 from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FILE, FOLDER, int_option
+from malachi_model.checker.commands.options import FILE, FOLDER, OUTPUT, int_option
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say, write_file, write_json
 
@@ -69,7 +69,7 @@ from malachi_model.checker.support.output import say, write_file, write_json
     " history for `judge`.",
 )
 @options.format_option
-@click.option("--junit", "junit_path", type=FILE, help="Write a JUnit file.")
+@click.option("--junit", "junit_path", type=OUTPUT, help="Write a JUnit file.")
 @click.option(
     "--driver",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
