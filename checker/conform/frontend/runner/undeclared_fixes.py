@@ -27,7 +27,8 @@ def undeclared_fixes(
         return ()
     bench.detect_repairs(level)
     declared = bench.fixes
-    every = NO_FIXES.with_entries(options_of(BUGS[bug])[0].entry for bug in LOCAL_FIXES)
+    entries = (options_of(BUGS[bug])[0].entry for bug in LOCAL_FIXES)
+    every = NO_FIXES.with_entries(entries).on(bench.today.release)
     explained = {}
     for fix in local_fixes_of(every):
         if fix.is_demanded and all(fix.bug != other.bug for other in declared):
