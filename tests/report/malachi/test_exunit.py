@@ -51,6 +51,11 @@ PROJECT = """defmodule Checkout.MixProject do
   def project, do: [app: :malachi, version: "0.0.0"]
 end
 """
+OWN_TEST = """defmodule OwnTest do
+  use ExUnit.Case
+  test "the user's own", do: assert(1 + 1 == 2)
+end
+"""
 
 needs_elixir = pytest.mark.skipif(
     shutil.which("mix") is None, reason="elixir is not installed: apt-get install elixir"
@@ -185,6 +190,8 @@ def test_an_open_bug_is_skipped_and_a_false_declaration_fails(checkout, tmp_path
     assert "The configuration has changed" in tested()
     assert run(write) == 0
     assert "1 test, 1 failure" in tested()
+    config.unlink()
+    assert "The configuration has changed" in tested()
 
 
 def test_the_tests_follow_fixed_and_keep_an_adapted_file(tmp_path, monkeypatch, capsys):
@@ -240,7 +247,7 @@ def test_the_version_guards_list_exactly_the_functions_that_the_files_call(tmp_p
 
 
 @needs_elixir
-def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tmp_path):
+def test_an_unsupported_version_fails_only_our_tests_and_says_why(checkout, tmp_path):
     """The old broker has `open/1`, but lacks `journal/1`.
 
     The message names that and a supported commit.
@@ -250,28 +257,30 @@ def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tm
     (tmp_path / "lib").mkdir()
     old_broker = "defmodule Malachi.Broker do\n def open(_), do: :ok\n def journal, do: :ok\nend"
     (tmp_path / "lib" / "broker.ex").write_text(old_broker, "utf-8")
+    (tmp_path / "test" / "own_test.exs").write_text(OWN_TEST, "utf-8")
 
-    done = in_checkout(tmp_path, "mix", "test", "test/holes")
+    done = in_checkout(tmp_path, "mix", "test")
 
-    assert done.returncode == 1
-    assert done.stderr.count("Broker.journal/1") == 1
-    assert "Broker.open/1" not in done.stderr
-    assert OLDEST.commit[:8] in done.stderr
-    assert "failure" not in done.stdout
+    assert f"{len(TESTED) + 1} tests, {len(TESTED)} failures" in done.stdout
+    assert done.stdout.count("does not fit this version") == len(TESTED)
+    assert "Broker.journal/1" in done.stdout
+    assert "Broker.open/1" not in done.stdout
+    assert OLDEST.commit[:8] in done.stdout
 
 
 @needs_elixir
-def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
+def test_the_test_in_a_bug_report_fails_alone_on_an_unsupported_version_too(tmp_path):
     """Without any Malachi, the test names a missing function and the commit
     that it was written for.
     """
-    (tmp_path / "test.exs").write_text(server_test(BUGS["expired-range"]), "utf-8")
+    suite = f"ExUnit.start()\n{server_test(BUGS['expired-range'])}{OWN_TEST}"
+    (tmp_path / "test.exs").write_text(suite, "utf-8")
 
     done = in_checkout(tmp_path, "elixir", "test.exs")
 
-    assert done.returncode == 1
-    assert "BrokerServer.fetch_range/4" in done.stderr
-    assert OLDEST.commit[:8] in done.stderr
+    assert "2 tests, 1 failure" in done.stdout
+    assert "BrokerServer.fetch_range/4" in done.stdout
+    assert OLDEST.commit[:8] in done.stdout
 
 
 def test_each_bug_that_was_run_on_malachi_has_a_file(checkout):

@@ -15,7 +15,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
 )
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.malachi import exunit
-from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
+from malachi_model.checker.report.malachi.exunit.version_guard import with_version_guard
 from malachi_model.checker.support.inputs import shipped_toml
 
 RUN_BY_SCENARIOS = {"Broker", "ConsumePage", "SegmentRead"}
@@ -42,7 +42,8 @@ def server_test(bug: Bug) -> str:
     # Elixir warns of a private function that nothing calls.
     helpers = [code for name, code in parts["helpers"].items() if re.search(rf"\b{name}\(", own)]
     with_setup = own.replace('  test "', f'{parts["setup"]}\n  test "', 1)
-    return version_guard(path.name, "BrokerServer") + "\n".join([with_setup, *helpers]) + "end\n"
+    source = "\n".join([with_setup, *helpers]) + "end\n"
+    return with_version_guard(source, path.name, "BrokerServer")
 
 
 def reach_of_test(bug: Bug) -> str:

@@ -27,7 +27,8 @@ from malachi_model.checker.report.malachi.exunit.elixir_steps import elixir_term
 SERVER = "lib/malachi/broker_server.ex"
 OUTDATED = Template("""
 path = $path
-configuration = File.read!(Path.expand(path, __DIR__))
+path = Path.expand(path, __DIR__)
+configuration = if File.regular?(path), do: File.read!(path), else: ""
 
 if Base.encode16(:erlang.md5(configuration), case: :lower) != "$digest" do
   defmodule Malachi.Holes.FixedTest do

@@ -10,7 +10,7 @@ from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.exunit.elixir_steps import body_lines, elixir_term
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
-from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
+from malachi_model.checker.report.malachi.exunit.version_guard import with_version_guard
 
 HELPER = "holes_helper.exs"
 FIXED_HELPER = "fixed_helper.exs"
@@ -41,7 +41,7 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
         if (tested := [(STATUSES[each], runs[each]) for each in bug.variants if each in runs])
     }
     helper = files(__package__).joinpath(HELPER).read_text("utf-8")
-    return found | {HELPER: version_guard(HELPER, "Broker") + helper}
+    return found | {HELPER: with_version_guard(helper, HELPER, "Broker")}
 
 
 def _test_file_text(bug: ProtocolBug, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:

@@ -34,6 +34,7 @@ defmodule Malachi.Holes do
   are the primaries of the topic's first segments.
   """
   def start_cluster(options) do
+    require_functions!()
     names = fn count -> for number <- 1..count, do: :"node#{number}" end
     stores = names.(Keyword.get(options, :stores, 1))
     topic = topic_led_by(Keyword.get(options, :leaders, []), stores)
@@ -512,7 +513,7 @@ defmodule Malachi.Holes do
   # Calls a function of Broker on a node, keeps the new broker, and returns the reply.
   defp call(cluster, node, function, arguments) do
     {broker, reply} =
-      with %Broker{} = broker <- apply(Broker, function, [get(cluster, node) | arguments]),
+      with %_{} = broker <- apply(Broker, function, [get(cluster, node) | arguments]),
            do: {broker, :ok}
 
     put(cluster, node, broker)
