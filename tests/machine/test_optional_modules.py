@@ -181,7 +181,15 @@ def test_an_optional_invariant_is_refused_in_a_budget_that_would_not_check_it(ch
 
 
 def test_the_machine_shows_most_known_bugs():
-    assert {*BUGS} - {*SHOWN} == {"stale-ring", "stale-head", "refused-cursor", "expired-fence"}
+    outside = {
+        "stale-ring",
+        "lasting-partition",
+        "lagging-follower",
+        "late-release",
+        "damaged-head",
+    }
+
+    assert {*BUGS} - {*SHOWN} == {"stale-head", "refused-cursor", "expired-fence", *outside}
 
 
 @pytest.mark.parametrize("bug", sorted(SHOWN))

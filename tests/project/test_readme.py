@@ -105,7 +105,7 @@ def test_a_stale_count_is_corrected_and_a_reworded_one_is_noticed() -> None:
 def test_the_table_of_reproduced_bugs_has_only_such_bugs() -> None:
     names = re.findall(r"(?m)^\| `([\w-]+)` \|", README)
 
-    assert [OPEN_BUGS[name].evidence for name in names] == ["run"] * 3
+    assert [OPEN_BUGS[name].evidence for name in names] == ["real nodes"] * 3
 
 
 def test_the_readme_repeats_the_blind_trials_as_their_page_has_them() -> None:

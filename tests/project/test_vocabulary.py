@@ -23,7 +23,7 @@ RELEASED = {
     *("Clause", "clause_cited", "clause_of", "clauses_of"),
 }
 OF_THE_COMMAND = re.compile(
-    r"findings_(command|fixes|remedies|searches|selection)|test\w*_findings_\w+"
+    r"findings_(command|fixes|here|remedies|searches|selection)|test\w*_findings_\w+"
 )
 """The names that refer to the command `findings`."""
 KEPT_IN_FILE = {

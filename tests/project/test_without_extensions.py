@@ -70,7 +70,7 @@ def core(tmp_path_factory):
         ("conform run --reference --only roll-*", "PASS"),
         ("findings", "refused-command"),
         ("findings F60", "F60 "),
-        ("findings expired-range", "Our advice"),
+        ("findings expired-range", "Proposed fix"),
         ("explain record_seal/5", "ROL-3"),
         ("judge recording.jsonl", "every call agrees"),
         ("scopes", "client-*"),

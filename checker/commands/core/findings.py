@@ -19,6 +19,7 @@ from malachi_model.checker.tools.known_bugs.findings_exunit import (
     write_exunit_tests,
 )
 from malachi_model.checker.tools.known_bugs.findings_fixes import check_fixes
+from malachi_model.checker.tools.known_bugs.findings_here import show_bugs_here
 from malachi_model.checker.tools.known_bugs.findings_remedies import (
     try_remedies,
 )
@@ -45,6 +46,13 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
     help="Explain the ranking, describe each bug with its counterexamples, and include the design"
     " flaws that Malachi has fixed or cannot trigger. If NAME is a bug, show all of its"
     " places, options and counterexamples.",
+)
+@click.option(
+    "--here",
+    "is_here",
+    is_flag=True,
+    help="Say which bugs the compiled checkout of Malachi in the current folder has, and at which"
+    " lines. It plays each bug's stored schedule on the real servers, and fails if a bug shows.",
 )
 @click.option("--plan", "is_plan", is_flag=True, help="List the fixes in the order that we advise.")
 @click.option(
@@ -90,9 +98,10 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
 @out_option
 @format_option
 @METER.running("searching for the counterexamples")
-def findings(
+def findings(  # noqa: C901, PLR0911 - one case for each mode
     names: tuple[str, ...],
     is_whole: bool,
+    is_here: bool,
     is_plan: bool,
     is_issue: bool,
     checks_fixes: bool,
@@ -114,8 +123,12 @@ def findings(
     differs from the recorded one.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
+    modes["--here"] = is_here
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
     forbid_json(modes, form)
+    if is_here and not checks_fixes:
+        # The code itself says what it has fixed, so the setting `fixed` is not read.
+        return show_bugs_here([*map(bug_named, names)], Path(), form)
     declared = configured_fixes(config)
     fixed = NO_FIXES if declared is None else declared
     if fixed and tests is None:

@@ -7,6 +7,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     RANKED_PROTOCOL_BUGS,
     Bug,
+    BugEvidence,
     bug_shown_by,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -27,13 +28,21 @@ from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.fix_reports import fixes_json
 from malachi_model.reference.releases import NEWEST
 
+RELEASED_EVIDENCE = {
+    BugEvidence.NODES: "run",
+    BugEvidence.SCHEDULER: "run",
+    BugEvidence.READ: "read",
+    BugEvidence.MODEL: "modelled",
+}
+"""The values of the field `evidence`, which programs compare."""
+
 
 def plan_json() -> dict[str, object]:
     """Return the local fixes, the repairs in their order, and the bugs that are left, as JSON."""
     fixes = [
         {"bug": it.name, "places": [*it.places], "change": it.fix, "scenarios": [*it.scenarios]}
         for it in PLANNED_BUGS.values()
-        if it.fix
+        if it.fix and not it.no_run
     ]
     return {
         "order": [list(step.changes) for step in FIX_ORDER],
@@ -78,12 +87,14 @@ def bugs_json(
 
 
 def bug_json(bug: Bug) -> dict[str, object]:
-    """Return a bug as a JSON object, without the fields that the released schema does not allow."""
-    newer = {
-        "lines",
+    """Return a bug as a JSON object."""
+    internal = {
+        "documented",
+        "withdrawn",
+        "risk",
         "places_in",
-        "fixed_in",
         "test_has_run",
+        "tests_a_fixed_part",
         "fix_in",
         "warning_run",
         "leaves",
@@ -94,7 +105,17 @@ def bug_json(bug: Bug) -> dict[str, object]:
         "breaks",
         "with_purge",
     }
-    return {name: value for name, value in asdict(bug).items() if name not in newer}
+    evidence = RELEASED_EVIDENCE[bug.evidence]
+    return {
+        **{name: value for name, value in asdict(bug).items() if name not in internal},
+        "places": {name: place.fault for name, place in bug.places.items()},
+        "status": bug.status,
+        "status_reason": bug.documented or bug.withdrawn,
+        "fixed_in": bug.fixed_in and bug.fixed_in._asdict(),
+        "evidence": evidence,
+        "evidence_kind": bug.evidence,
+        "ran_on": f"{bug.evidence} of {bug.last_release.version}" if evidence == "run" else "",
+    }
 
 
 def status_json(status: Status) -> dict[str, object]:

@@ -7,7 +7,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     OPEN_BUGS,
     Bug,
-    bugs_in,
+    open_bugs_in,
 )
 from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
@@ -56,6 +56,7 @@ from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.report_files import mention_ignored_fixes
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
+from malachi_model.checker.tools.known_bugs.findings_here import has_schedule
 from malachi_model.checker.tools.known_bugs.findings_json import (
     bugs_json,
     plan_json,
@@ -154,9 +155,9 @@ def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:
         return *overview_lines(), *all_descriptions()
     if not fixed:
         return brief_lines()
-    bugs = bugs_in(fixed.release)
+    bugs = open_bugs_in(fixed.release)
     left = [bug for bug in bugs.values() if bug.name not in fixed.bugs]
-    heading = f"{len(left)} of the {len(bugs)} known bugs of {fixed.release.version} are left"
+    heading = f"{len(left)} of the {len(bugs)} open bugs of {fixed.release.version} are left"
     return f"{heading}, the worst first:", "", *table_lines(left, "trigger")
 
 
@@ -189,28 +190,35 @@ def show_any_bug(
         say("\n".join(description_lines(subject)))
         return
     command = f"malachi-model findings {subject.name}"
-    if is_whole:
-        say("\n".join(description_lines(subject, is_run_below=subject.name in played)))
-        status = status_of(subject.protocol_bug) if subject.protocol_bug else None
-        if status and status.counterexample in runs:
-            say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
-        if subject.name in played:
-            say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
-        say(f"As a report: {command} --issue")
-    else:
-        say("\n".join(summary_lines(subject)))
-        say(f"Every place, option, caveat and run: {command} --all. As a report: --issue")
-    for line in (*machine_lines(subject, is_whole=is_whole), *scenario_lines(subject)):
+    here = [f"In your checkout: {command} --here"] if has_schedule(subject) else []
+    if not is_whole:
+        say("\n".join((*summary_lines(subject), "", *(here or budget_lines(subject)))))
+        say(f"Each place, option and run: {command} --all. As a report: --issue")
+        return
+    say("\n".join(description_lines(subject, is_run_below=subject.name in played)))
+    status = status_of(subject.protocol_bug) if subject.protocol_bug else None
+    if status and status.counterexample in runs:
+        say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
+    if subject.name in played:
+        say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
+    say("\n".join((f"As a report: {command} --issue", *here)))
+    for line in (*machine_lines(subject), *scenario_lines(subject)):
         say(line)
     if step_of(subject) or subject.warning:
         say(f"Compare again: {command} --fixes. The order: findings --plan")
 
 
-def machine_lines(bug: Bug, *, is_whole: bool) -> Iterator[str]:
-    """Yield the budget that shows a bug in today's machine, if any; with `is_whole`, its run."""
+def budget_lines(bug: Bug) -> Iterator[str]:
+    """Yield the command that shows a bug in today's machine, if there is one."""
     if budget := budget_showing(bug.name):
         yield f"In the machine: malachi-model check {budget}"
-        yield from machine_run_lines(budget) if is_whole else ()
+
+
+def machine_lines(bug: Bug) -> Iterator[str]:
+    """Yield that command, and the run that it finds."""
+    yield from budget_lines(bug)
+    if budget := budget_showing(bug.name):
+        yield from machine_run_lines(budget)
 
 
 def machine_run_lines(name: str) -> Iterator[str]:
@@ -276,5 +284,5 @@ def show_bug_report(names: Sequence[str]) -> Exit:
     runs, of_callers = search_for_tests([status_of(bug.protocol_bug)] if bug.protocol_bug else [])
     _, of_runs = play_model_runs([bug])
     require_pass([*of_callers, *of_runs])
-    say(bug_report(bug, next(iter(runs.values()), None)))
+    say(bug_report(bug, next(iter(runs.values()), None), has_schedule=has_schedule(bug)))
     return Exit.OK

@@ -151,12 +151,13 @@ def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
 def test_each_known_bug_of_malachi_is_closed_by_a_difference():
     """The third column of the table of differences from Malachi names the bugs that each one fixes.
 
-    It must have every known bug, and no unknown name.
+    It must have no unknown name, and every known bug but those of features that the target lacks.
     """
     closed = {name for row in table("in Malachi") for name in names(row[2])}
+    outside = {"late-release", "lasting-partition"}
 
     assert (
-        set(BUGS)
+        set(BUGS) - outside
         <= closed
         <= {*BUGS, *(protocol_bug.name for protocol_bug in RANKED_PROTOCOL_BUGS)}
     )

@@ -238,7 +238,10 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
 
     assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
 
-    assert f"2 of {len(OPEN_BUGS)} modelled bugs" in capsys.readouterr().out
+    assert (
+        f"2 of {sum(not it.no_run for it in OPEN_BUGS.values())} modelled bugs"
+        in capsys.readouterr().out
+    )
 
 
 def run_of(case):
@@ -307,7 +310,7 @@ def test_a_stale_head_violates_the_rules_of_a_refresh_only_without_its_fix():
 def test_each_bug_has_a_case_or_a_budget_unless_it_harms_no_client_or_is_outside_the_model():
     lacking = {name for name, bug in BUGS.items() if not (cases_of(bug) or budget_showing(name))}
 
-    assert lacking == {"expired-fence", "stale-ring"}
+    assert lacking == {"expired-fence", *(name for name, bug in BUGS.items() if bug.no_run)}
 
 
 def test_each_bug_of_the_code_has_a_detector_and_a_list_of_invariants():

@@ -14,34 +14,31 @@ from malachi_model.reference.repair_table import REPAIRS
 ROOT = Path(__file__).resolve().parents[3]
 PHRASES = {
     "README.md": (
-        "[{bugs} bugs]",
-        "We reproduced {every[run]} bugs",
-        "found {every[read]} by reading its source, and {every[modelled]} show",
+        "[{bugs} open bugs]",
+        "We reproduced {every[real nodes]} on whole",
+        "found {every[read]} by reading",
     ),
     "docs/reference/holes.md": (
-        "the {bugs} bugs",
+        "the {bugs} open bugs",
         "[{repairs} repairs]",
         "make up {flaws} of",
-        "We reproduced {every[run]} of the ",
-        "For another {every[read]},",
-        "The remaining {every[modelled]} ",
-        "Of all {bugs} bugs, {losses} lose",
-        "We reproduced {losing[run]} of those {losses}, while {losing[read]} rest",
-        "and {losing[modelled]} on the simulation",
+        "open bugs, {losses} lose",
+        "its control passes. | {every[real nodes]} |",
+        "has shown it. | {every[real servers under our scheduler]} |",
+        "nothing has run. | {every[read]} |",
+        "model shows it. | {every[model only]} |",
     ),
 }
 
 
 def with_counts(text, phrases):
     """Return a text in which each of these phrases has the present numbers."""
-    losing = Counter(bug.evidence for bug in OPEN_BUGS.values() if bug.hides)
     counts = {
         "bugs": len(OPEN_BUGS),
         "repairs": len(REPAIRS),
         "flaws": sum(bug.protocol_bug is not None for bug in OPEN_BUGS.values()),
         "every": Counter(bug.evidence for bug in OPEN_BUGS.values()),
-        "losing": losing,
-        "losses": losing.total(),
+        "losses": sum(bug.hides for bug in OPEN_BUGS.values()),
     }
     for phrase in phrases:
         pattern = r"\d+".join(map(re.escape, re.split(r"\{.*?\}", phrase)))

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     fix_name,
     probes,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, bugs_in
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, open_bugs_in
 from malachi_model.checker.model.malachi.bugs.plan import advised_changes
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
@@ -149,7 +149,7 @@ def todays_bug_lines(
 ) -> Iterator[str]:
     """Yield which bugs of a release its protocol still tolerates."""
     gone = {*fixed, *results.absent_bugs, *bugs_to_declare(results.undeclared, results.repairs)}
-    left = [name for name in bugs_in(release) if name not in gone]
+    left = [name for name in open_bugs_in(release) if name not in gone]
     names = ", ".join(left) if is_verbose else f"{len(left)} (-v lists them)"
     yield f"open bugs of Malachi, whose own wrong answers are expected: {names}"
     if absent := ", ".join(bug for bug in results.absent_bugs if bug not in fixed):

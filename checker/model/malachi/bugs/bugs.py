@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from enum import StrEnum
+from typing import Any, NamedTuple
 
 from malachi_model.checker.machine.bug_files import (
     FixedIn,
@@ -18,10 +19,40 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     protocol_bug_of,
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, Status, status_of
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
 from malachi_model.reference.releases import NAMED, NEWEST, Release
 
 _FRONTEND = ("lib/malachi/broker.ex", "lib/malachi/broker/")
+
+
+class BugStatus(StrEnum):
+    """What has become of a bug. Only an open one counts, but our model still tolerates any that a
+    release has not fixed.
+    """
+
+    OPEN = "open"
+    FIXED = "fixed upstream"
+    DOCUMENTED = "documented by Malachi"
+    WITHDRAWN = "withdrawn"
+
+
+class BugEvidence(StrEnum):
+    """How we know of a bug, the strongest kind first."""
+
+    NODES = "real nodes"
+    SCHEDULER = "real servers under our scheduler"
+    READ = "read"
+    MODEL = "model only"
+
+
+class Place(NamedTuple):
+    """A function of Malachi that has a part in a bug."""
+
+    line: int
+    """In the release `places_in`."""
+    fault: str
+    atom: str = ""
+    """An atom in the head that is meant, if the function has several."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,19 +68,23 @@ class Bug:
     harm: str
     trigger: str
     needs: str
-    places: Mapping[str, str]
-    lines: Mapping[str, int]
-    """The line of each place, in the release `places_in`."""
+    places: Mapping[str, Place]
+    """By a name such as `Broker.put_cache/3`, the main one first."""
+    evidence: BugEvidence
     places_in: str = OVERVIEW["places_in"]
     fixed_in: FixedIn | None = None
+    documented: str = ""
+    withdrawn: str = ""
+    needs_split: bool = False
+    needs_setting: str = ""
     test_has_run: bool = False
-    evidence: Evidence = "run"
+    tests_a_fixed_part: bool = False
     repairs: Sequence[str] = ()
     """The repairs that close all of it, in the plan's order, without those that they need."""
     hides: bool = False
     instead: str = ""
     doubt: str = ""
-    ran_on: str = ""
+    known_upstream: str = ""
     upstream: int | None = None
     scenarios: Sequence[str] = ()
     scripts: Sequence[str] = ()
@@ -67,6 +102,7 @@ class Bug:
     fix_in: str = ""
     warning: str = ""
     warning_run: str = ""
+    risk: str = ""
     leaves: Sequence[str] = ()
     passes_after: int = 0
     passes_with: Sequence[str] = ()
@@ -78,6 +114,15 @@ class Bug:
     def protocol_bug(self) -> ProtocolBug | None:
         """The flaw of the protocol behind this bug; None if the model has no such flaw."""
         return _PROTOCOL_BUGS.get(self.name)
+
+    @property
+    def status(self) -> BugStatus:
+        """What has become of it."""
+        if self.fixed_in:
+            return BugStatus.FIXED
+        if self.withdrawn:
+            return BugStatus.WITHDRAWN
+        return BugStatus.DOCUMENTED if self.documented else BugStatus.OPEN
 
     @property
     def commit(self) -> str:
@@ -116,20 +161,15 @@ def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
     entry = {key: value for key, value in file.items() if key not in read_elsewhere}
     entry |= {
         "fixed_in": fix_of(name),
-        "places": {place: fault for place, (_, fault) in entry["places"].items()},
-        "lines": {place: line for place, (line, _) in entry["places"].items()},
+        "places": {place: Place(*fields) for place, fields in entry["places"].items()},
+        "evidence": BugEvidence(entry["evidence"]),
     }
     if (protocol_bug := _PROTOCOL_BUGS.get(name)) is None:
         return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
     repairs = in_plan_order(
         it for each in reachable_counterexamples(protocol_bug) for it in each.repairs
     )
-    fields = {
-        "seen_as": protocol_bug.seen_as,
-        "evidence": status_of(protocol_bug).evidence,
-        **entry,
-    }
-    return Bug(name, repairs=repairs, **fields)
+    return Bug(name, repairs=repairs, **{"seen_as": protocol_bug.seen_as, **entry})
 
 
 def bug_shown_by(counterexample: str) -> Bug | None:
@@ -161,8 +201,14 @@ def file_of(place: str) -> str:
 
 
 def bugs_in(release: Release) -> dict[str, Bug]:
-    """Return the bugs that a release has, the worst first."""
+    """Return the bugs that a release has not fixed, the worst first, even if they do not count."""
     return {name: bug for name, bug in BUGS.items() if bug.is_in(release)}
+
+
+def open_bugs_in(release: Release) -> dict[str, Bug]:
+    """Return the bugs that count in a release, the worst first."""
+    bugs = bugs_in(release).items()
+    return {name: bug for name, bug in bugs if not (bug.documented or bug.withdrawn)}
 
 
 _PROTOCOL_BUGS = {each.name: each for each in PROTOCOL_BUGS}
@@ -170,8 +216,8 @@ REPOSITORY: str = OVERVIEW["repository"]
 BUGS: Mapping[str, Bug] = {
     name: _parse_bug(name, file) for name, file in bug_files().items() if "rank" in file
 }
-"""The bugs of all releases by name, the worst first. No bug is ever deleted."""
-OPEN_BUGS = bugs_in(NEWEST)
+"""The bugs of all releases by name: the open ones, the worst first, and then the others."""
+OPEN_BUGS = open_bugs_in(NEWEST)
 CLOSED_BUGS = {name: bug for name, bug in BUGS.items() if bug.fixed_in}
 FIRST: Mapping[str, str] = {
     name: bug_files()[name]["first"] for name in OPEN_BUGS if "first" in bug_files()[name]
@@ -180,7 +226,7 @@ FIRST: Mapping[str, str] = {
 FIXED: Mapping[str, str] = OVERVIEW["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
 RANKED_PROTOCOL_BUGS: tuple[ProtocolBug, ...] = (
-    *(each.protocol_bug for each in (OPEN_BUGS | CLOSED_BUGS).values() if each.protocol_bug),
+    *(each.protocol_bug for each in BUGS.values() if each.protocol_bug),
     *(each for each in PROTOCOL_BUGS if each.name not in BUGS),
 )
-"""All protocol bugs: first those that Malachi has, the worst first, then those that it had."""
+"""All protocol bugs: first those that are bugs of Malachi, in their order."""

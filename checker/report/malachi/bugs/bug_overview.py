@@ -12,12 +12,13 @@ from malachi_model.checker.machine.bug_files import (
 )
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
-    CLOSED_BUGS,
     FIRST,
     FIXED,
     OPEN_BUGS,
     RANKED_PROTOCOL_BUGS,
     Bug,
+    BugEvidence,
+    BugStatus,
     file_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -33,7 +34,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     step_of,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
-from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     all_assumptions,
@@ -48,10 +49,10 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import (
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     advice,
     how_to_declare,
-    outcome_of_option_a,
     trials_in_words,
     what_was_tried,
 )
+from malachi_model.checker.support.values import grouped
 from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
@@ -63,16 +64,21 @@ DESPITE_HARM = (
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 FIX_FIRST = (
-    "These five matter most. We ranked them by harm, by how easily they are triggered, and by the"
-    " size of the fix."
+    "These five matter most. We ranked the bugs by their harm, and by how easily they happen."
 )
 LEGEND = (
-    'The evidence is "run" if we reproduced the bug on Malachi\'s modules with imitated servers,'
-    ' "read" if we found it in the source, and "modelled" if only our model shows it. A language'
-    " model read the source, and ranked the bugs. On running nodes of v0.7.8 we"
-    " also saw split-ids, and with caveats expired-range and blank-primary. For short-set, those"
-    " nodes showed a segment with two of its three replicas, but no loss."
+    'The evidence is "real nodes" if a test fails on whole, unchanged nodes while its control'
+    ' passes, "real servers under our scheduler" if `conform servers` shows the bug, "read" if we'
+    ' only found it in the source, and "model only" if only our model shows it. A language model'
+    " read the source, and ranked the bugs."
 )
+EVIDENCE_IN_WORDS = {
+    BugEvidence.NODES: "reproduced on real nodes",
+    BugEvidence.SCHEDULER: "reproduced on real servers under our scheduler",
+    BugEvidence.READ: "only read in the source",
+    BugEvidence.MODEL: "shown only in our model",
+}
+NEEDS_SPLIT = "a split, which only a remote shell can start"
 NO_REPAIR = "We know no complete fix."
 SUBJECTS: Mapping[str, Bug | ProtocolBug] = {
     **BUGS,
@@ -94,15 +100,12 @@ def assumed_counterexamples() -> dict[str, Assumption]:
 
 
 def bug_count_sentence() -> str:
-    """Return the sentences that count the open bugs."""
-    outside = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.no_run)
+    """Return the sentence that counts the open bugs."""
     hiding = sum(bug.hides for bug in OPEN_BUGS.values())
-    unrepaired = sum(bool(bug.unrepaired) for bug in OPEN_BUGS.values())
-    said = (
-        f"Malachi {NEWEST.version} has {len(OPEN_BUGS)} known bugs, of which {hiding} can lose"
-        f" or hide records. We know no complete fix for {unrepaired} of them."
+    return (
+        f"Malachi {NEWEST.version} has {len(OPEN_BUGS)} open bugs, of which {hiding} can lose"
+        " or hide records."
     )
-    return f"{said} Our model has all but {outside}." if outside else said
 
 
 def closed_sentence() -> str:
@@ -111,11 +114,37 @@ def closed_sentence() -> str:
     return f"Malachi has fixed {', '.join(names)}."
 
 
+def not_counted_sentences() -> str:
+    """Return the names of the bugs that are not open, by their status."""
+    names = grouped((bug.status, bug.name) for bug in BUGS.values() if bug.name not in OPEN_BUGS)
+    return " ".join(
+        f"{status[0].upper()}{status[1:]}: {', '.join(names[status])}."
+        for status in BugStatus
+        if status in names
+    )
+
+
 def status_in_words(bug: Bug) -> str:
-    """Return that Malachi has closed a bug, or nothing if it is open."""
-    if bug.fixed_in is None:
-        return ""
-    return f"Malachi fixed it in {bug.fixed_in}. This describes {bug.last_release.version}."
+    """Return the sentences that give a bug's status and its evidence."""
+    evidence = EVIDENCE_IN_WORDS[bug.evidence]
+    match bug.status:
+        case BugStatus.OPEN:
+            return f"Open in {NEWEST.version}, and {evidence}."
+        case BugStatus.FIXED:
+            release = bug.last_release.version
+            return f"Malachi fixed it in {bug.fixed_in}. In {release}, it was {evidence}."
+        case BugStatus.DOCUMENTED:
+            return f"Documented by Malachi, and {evidence}. {bug.documented}"
+        case BugStatus.WITHDRAWN:
+            return f"Withdrawn, and {evidence}. {bug.withdrawn}"
+
+
+def condition_in_words(bug: Bug) -> str:
+    """Return what a bug needs beyond Malachi's defaults and tools, if anything."""
+    needs = [NEEDS_SPLIT] if bug.needs_split else []
+    if bug.needs_setting:
+        needs.append(f"`{bug.needs_setting}`, which is off by default")
+    return f"It needs {', and '.join(needs)}." if needs else ""
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
@@ -132,28 +161,42 @@ def table_lines(bugs: Iterable[Bug], last_column: str) -> Iterator[str]:
 
 
 def evidence_sentences() -> str:
-    """Return how many of the bugs have each kind of evidence."""
+    """Return how many of the open bugs have each kind of evidence."""
     counts = Counter(bug.evidence for bug in OPEN_BUGS.values())
-    return (
-        f"A language model ranked them. Of the open bugs, {counts['run']} were reproduced on"
-        f" Malachi's modules or a copy, {counts['read']} were read in its source, and"
-        f" {counts['modelled']} show only in our model."
-    )
+    kinds = [f"{counts[kind]} {said}" for kind, said in EVIDENCE_IN_WORDS.items() if counts[kind]]
+    return f"Ranked by a language model. Evidence: {', '.join(kinds)}."
+
+
+def condition_lines() -> Iterator[str]:
+    """Yield the open bugs that need a split or a setting, and those that we have not run."""
+    bugs = OPEN_BUGS.values()
+    groups = {
+        f"These need {NEEDS_SPLIT}": [bug.name for bug in bugs if bug.needs_split],
+        "These need a setting that is off by default": [it.name for it in bugs if it.needs_setting],
+    }
+    for kind, names in grouped((bug.evidence, bug.name) for bug in bugs).items():
+        if kind != BugEvidence.NODES:
+            groups[f"These were {EVIDENCE_IN_WORDS[kind]}"] = names
+    yield from (paragraph(f"{said}: {', '.join(names)}.") for said, names in groups.items())
+
+
+def paragraph(text: str) -> str:
+    """Return a wrapped text, in which the names of bugs stay whole."""
+    return fill(text, WIDTH, break_on_hyphens=False)
 
 
 def brief_lines() -> Iterator[str]:
     """Yield one screen: the leading bugs, the names of the others, and where to read more."""
-    yield fill(f"{bug_count_sentence()} These five matter most:", WIDTH)
+    yield paragraph(f"{bug_count_sentence()} These five matter most:")
     yield from ("", *table_lines([BUGS[name] for name in FIRST], "trigger"), "")
-    yield fill(evidence_sentences(), WIDTH)
     others = [name for name in OPEN_BUGS if name not in FIRST]
-    names = f"The other {len(others)}, the worst first: {', '.join(others)}."
-    yield fill(names, WIDTH, break_on_hyphens=False)
-    yield fill(closed_sentence(), WIDTH, break_on_hyphens=False)
+    yield paragraph(f"The other {len(others)}, the worst first: {', '.join(others)}.")
+    yield paragraph(evidence_sentences())
+    yield paragraph(not_counted_sentences())
     local = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.is_fixed_in_frontend)
-    tested = f"Fixable in the frontend, for `conform run`: {local}."
-    yield from (fill(tested, WIDTH, break_on_hyphens=False), "")
+    yield from (paragraph(f"Fixable in the frontend, for `conform run`: {local}."), "")
     yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
+    yield "The bugs that your checkout has:    malachi-model findings --here"
     yield "The order of fixes we advise:       malachi-model findings --plan"
     yield "Every bug, searched for again:      malachi-model findings --all"
 
@@ -175,9 +218,8 @@ def overview_lines() -> Iterator[str]:
 
     others = [each for each in OPEN_BUGS.values() if each.name not in FIRST]
     yield from ("", f"The other {len(others)} bugs, the worst first:")
-    # The last column, the step of the plan, means nothing to a reader who has not seen the plan.
-    yield from table_lines(others, "evidence")
-    yield from ("", fill(closed_sentence(), WIDTH, break_on_hyphens=False))
+    yield from table_lines(others, "trigger")
+    yield from ("", *condition_lines(), paragraph(not_counted_sentences()))
     yield from ("", fill(LEGEND, WIDTH, break_on_hyphens=False), "")
     yield f"A report to file, with its test: malachi-model findings {next(iter(FIRST))} --issue"
     yield "The order of fixes we advise:    malachi-model findings --plan"
@@ -185,7 +227,7 @@ def overview_lines() -> Iterator[str]:
 
 def line_in_words(bug: Bug, place: str) -> str:
     """Format one of a bug's places with its file, its line and the commit that was read."""
-    return f"`{place}` ({file_of(place)}:{bug.lines[place]} at {bug.commit[:8]})"
+    return f"`{place}` ({file_of(place)}:{bug.places[place].line} at {bug.commit[:8]})"
 
 
 def place_in_words(place: str) -> str:
@@ -203,10 +245,15 @@ def model_commands(bug: Bug) -> list[str]:
     return commands
 
 
-def smallest_fix(bug: Bug) -> str:
+def smallest_change(bug: Bug) -> str:
     """Return the smallest change that we know against a bug. It may leave a part of the bug."""
     # `instead` is a smaller alternative to the repairs, and `fix` a local fix that needs none.
-    fix = bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+    return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+
+
+def smallest_fix(bug: Bug) -> str:
+    """Return that change, with the harm that our check of the fixes has found in it."""
+    fix = smallest_change(bug)
     return f"{fix} WARNING: {bug.warning}" if bug.warning else fix
 
 
@@ -242,14 +289,16 @@ def _code_list(names: Iterable[str]) -> str:
 def _facts_of_bug(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe one of Malachi's bugs, by heading."""
     protocol_bug = bug.protocol_bug
-    places = [f"{line_in_words(bug, place)}: {fault}" for place, fault in bug.places.items()]
+    places = [f"{line_in_words(bug, name)}: {place.fault}" for name, place in bug.places.items()]
     where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
     commands = ", ".join(model_commands(bug))
+    upgrade = f"Upgrade to {bug.fixed_in.release}. For older code: " if bug.fixed_in else ""
     facts = {
         "Status": status_in_words(bug),
+        "In Malachi": bug.known_upstream,
         "What happens": protocol_bug.way if protocol_bug else "",
         "A user sees": bug.seen_as,
-        "Trigger": bug.needs,
+        "Trigger": f"{bug.needs} {condition_in_words(bug)}".rstrip(),
         **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
         "How likely": f"{protocol_bug.likelihood.capitalize()}: {protocol_bug.because}."
         if protocol_bug
@@ -257,12 +306,13 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
         "With a purge": purge_in_words(bug),
         "Fix A": where + smallest_fix(bug),
+        "Its risk": "" if bug.warning else bug.risk,
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
-        "Our advice": advice(bug, recorded().results),
+        "Our advice": upgrade + advice(bug, recorded().results),
         "What we tried": what_was_tried(bug, recorded().results),
         "Its test": reach_of_test(bug),
-        "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
-        "On v0.7.8": bug.on_nodes,
+        "On real nodes": bug.on_nodes,
+        "Caveats": bug.doubt,
         "Scenarios": ", ".join(bug.scenarios),
         "In the model": f"It has no run, because {bug.no_run}." if bug.no_run else commands,
     }
@@ -273,27 +323,20 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
 
 
 def summary_lines(bug: Bug) -> Iterator[str]:
-    """Yield what fits two screens: a bug's harm, trigger and main place, and our advice."""
-    whole = _facts_of_bug(bug)
-    facts = {"Status": whole["Status"]} if bug.fixed_in else {}
-    facts |= {
-        "A user sees": bug.seen_as,
-        "Trigger": bug.needs,
-        "For example": " ".join(bug.steps),
-        "Location": whole["Location 1"],
-        "Our advice": whole["Our advice"],
-    }
-    if bug.instead and bug.repairs:
-        facts["Fix B"] = " ".join(f"`{name}`: {PLAN[name].change}" for name in bug.repairs)
-        outcome = f"{bug.warning} {outcome_of_option_a(bug, is_brief=True)}".lstrip()
-        facts["Fix A"] = f"It is smaller, and not in our order. {outcome}"
-    else:
-        facts |= {heading: whole[heading] for heading in ("Fix A", "Fix B") if heading in whole}
-    for heading in ("What we tried",) if bug.fixed_in else ("What we tried", "With a purge"):
-        if heading in whole:
-            facts[heading] = whole[heading]
-    facts["Evidence"] = f"{EVIDENCE[bug.evidence].capitalize()}."
-    yield from (f"{bug.name}: {bug.title}", *fact_lines(facts))
+    """Yield what fits one screen: what a user sees, the steps, the cause and the smallest fix."""
+    name, place = next(iter(bug.places.items()))
+    yield f"{bug.name}: {bug.title}"
+    yield paragraph(f"{status_in_words(bug)} {condition_in_words(bug)}")
+    if bug.known_upstream:
+        yield paragraph(f"In Malachi: {bug.known_upstream}")
+    yield from ("", paragraph(bug.seen_as))
+    for number, step in enumerate(bug.steps, 1):
+        yield fill(step, WIDTH, initial_indent=f"  {number}. ", subsequent_indent=" " * 5)
+    yield from ("", paragraph(f"Cause: {line_in_words(bug, name)}. {place.fault}"))
+    if bug.is_in(NEWEST) and not bug.withdrawn:
+        yield paragraph(f"Proposed fix, in `{bug.fix_in}`: {smallest_change(bug)}")
+        if risk := bug.risk or bug.warning:
+            yield paragraph(f"Its risk: {risk}")
 
 
 def facts_of(subject: Bug | ProtocolBug) -> dict[str, str]:
@@ -348,7 +391,7 @@ def all_descriptions() -> Iterator[str]:
     """Yield the full text on each bug, each other protocol bug,
     and each counterexample that is no protocol bug.
     """
-    for bug in (OPEN_BUGS | CLOSED_BUGS).values():
+    for bug in BUGS.values():
         yield from ("", *description_lines(bug))
     yield from ("", "These design flaws are fixed in Malachi, or no caller triggers them:")
     for protocol_bug in (each for each in RANKED_PROTOCOL_BUGS if each.name not in BUGS):

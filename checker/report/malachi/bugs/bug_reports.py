@@ -12,28 +12,18 @@ from textwrap import dedent, fill
 from malachi_model.checker.model.malachi.bugs.bugs import (
     REPOSITORY,
     Bug,
+    BugEvidence,
+    BugStatus,
     file_of,
-)
-from malachi_model.checker.model.malachi.bugs.plan import (
-    PLAN,
-    planned_repairs,
-    step_of,
 )
 from malachi_model.checker.model.malachi.bugs.today import Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
-from malachi_model.checker.model.malachi.fixes.fix_options import (
-    options_of,
-)
-from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs import stories
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
-    NEW_COMMANDS,
     NO_REPAIR,
     WIDTH,
-    larger_fix,
-    model_commands,
-    purge_in_words,
-    smallest_fix,
+    condition_in_words,
+    smallest_change,
     status_in_words,
 )
 from malachi_model.checker.report.malachi.bugs.bug_tests import (
@@ -43,11 +33,6 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import (
 )
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.bugs.explanations import explain_counterexample
-from malachi_model.checker.report.malachi.bugs.fix_reports import (
-    NOT_IN_ORDER,
-    advice,
-    what_was_tried,
-)
 from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER, exunit_test
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.malachi.runs.notation import script_text
@@ -56,45 +41,34 @@ from malachi_model.checker.search.report import Trace
 
 ONE_NODE = "`f1` and `b1` are one node."
 WHAT_RAN = {
-    "run": "We reproduced the bug on a copy of Malachi's `Broker` and `Metadata`, with imitated"
-    " servers and stores.",
-    "read": "We have not run the code that triggers the bug in today's Malachi.",
-    "modelled": "We ran no code of Malachi, and did not trace the steps through its source.",
+    BugEvidence.NODES: "We reproduced this on whole, unchanged nodes of {}, with a control.",
+    BugEvidence.SCHEDULER: "We reproduced this on the servers of {}, in a simulated network.",
+    BugEvidence.READ: "This is only read in the source of {}, and was not run.",
+    BugEvidence.MODEL: "Only our model of {} shows this.",
 }
 
 
-def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
-    """Return the report on a bug.
+def bug_report(bug: Bug, run: HarmfulRun | None, *, has_schedule: bool = False) -> str:
+    """Return the report on a bug, which has at most 400 words before its test.
 
-    For a protocol bug, `run` is the run of its main counterexample.
+    For a protocol bug, `run` is the run of its main counterexample. `has_schedule` says whether
+    `findings --here` can play the bug.
     """
     blocks = [
         f"# {bug.title}",
         "## Context",
         *_context_paragraphs(bug),
-        "### What was run, and what only read",
-        _bullets(_evidence_sentences(bug)),
         "## Plan",
         *_fix_options(bug),
         "## Risks and open questions",
         _bullets(_risk_sentences(bug)),
         "## Verification",
-        reach_of_test(bug),
-        *_test_paragraphs(bug, run),
-        *_model_paragraphs(bug),
-        *_fix_check_paragraphs(bug),
+        *_verification_paragraphs(bug, run, has_schedule=has_schedule),
         "## PR",
         *("**Branch**", _code_block(f"fix/{bug.name}")),
-        *("**Description**", _code_block(_description(bug))),
+        *("**Description**", _code_block(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
     ]
-    return "\n\n".join(blocks)
-
-
-def _description(bug: Bug) -> str:
-    """Return the description of the pull request that fixes a bug."""
-    title = f"Fix: {bug.title[0].lower()}{bug.title[1:]}."
-    body = f"Advised fix: {advice(bug, recorded().results)}"
-    return f"{title}\n\n{fill(body, WIDTH, break_on_hyphens=False)}"
+    return "\n\n".join(filter(None, blocks))
 
 
 def _code_block(text: str, language: str = "") -> str:
@@ -106,70 +80,57 @@ def _bullets(sentences: Iterator[str]) -> str:
 
 
 def _source_link(bug: Bug, place: str) -> str:
-    """Return Markdown that names a place of a bug, and links its line at the commit we read."""
-    file, commit = file_of(place), bug.commit
-    line = bug.lines[place]
-    address = f"{REPOSITORY}/blob/{commit}/{file}#L{line}"
-    return f"`{place}`, [{file}:{line} at {commit[:8]}]({address})"
+    """Return Markdown that links a place of a bug to its line in a released commit."""
+    line = bug.places[place].line
+    return f"[`{place}`]({REPOSITORY}/blob/{bug.commit}/{file_of(place)}#L{line})"
 
 
 def _context_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the paragraphs on what users see of a bug, where its code is, and what triggers it."""
+    """Yield what users see of a bug, what triggers it, where its code is, and how we know."""
     yield f"**{bug.seen_as}**"
-    yield from filter(None, [status_in_words(bug)])
+    if bug.status != BugStatus.OPEN:
+        yield status_in_words(bug)
+    yield f"{bug.needs} {condition_in_words(bug)}".rstrip()
+    yield "\n".join(f"{number}. {step}" for number, step in enumerate(bug.steps, 1))
+    main, *others = bug.places
+    related = ", ".join(_source_link(bug, place) for place in others)
+    yield f"The cause is in {_source_link(bug, main)}. {bug.places[main].fault}"
+    yield related and f"See also {related}."
+    evidence = WHAT_RAN[bug.evidence].format(bug.last_release.version)
+    author = "A language model read the source, and wrote this report."
+    yield " ".join(filter(None, (evidence, bug.on_nodes, author)))
+    yield bug.known_upstream
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
-    yield "### Location"
-    yield _bullets(f"{_source_link(bug, place)}. {fault}" for place, fault in bug.places.items())
-    yield from ("### Trigger", bug.needs, "For example:")
-    yield "\n".join(f"{number}. {step}" for number, step in enumerate(bug.steps, 1))
-
-
-def _evidence_sentences(bug: Bug) -> Iterator[str]:
-    """Yield what was run, what was read and what was not tried for a bug."""
-    yield ("A language model read these functions and their callers.")
-    if bug.test_has_run:
-        yield "We ran the test below, without and with fix A, on a shortened copy of older code."
-    # That test did run the code that triggers it.
-    if not bug.test_has_run or bug.evidence == "run":
-        yield f"We reproduced the bug on {bug.ran_on}." if bug.ran_on else WHAT_RAN[bug.evidence]
-    if bug.on_nodes:
-        yield f"We tried it on running nodes of v0.7.8, with a few lines changed. {bug.on_nodes}"
 
 
 def _fix_options(bug: Bug) -> Iterator[str]:
-    """Yield the ways to deal with a bug as lettered paragraphs, the smallest first."""
-    smallest = f"The smallest fix, in `{bug.fix_in}`." if bug.fix_in else "A workaround."
-    options = [(smallest, smallest_fix(bug))]
+    """Yield the smallest fix of a bug, and the alternatives that need none of our repairs."""
+    where = f"Change `{bug.fix_in}`." if bug.fix_in else "A workaround."
+    yield f"**A. {where}** {smallest_change(bug)}"
     if bug.unrepaired:
-        options.append(("A change of design.", f"{NO_REPAIR} {bug.unrepaired}"))
-    elif larger := larger_fix(bug):
-        options.append(("A larger fix.", larger))
-    results = recorded().results
-    for option, (heading, text) in zip(options_of(bug), options, strict=True):
-        yield f"**{option.letter}. {heading}** {text}"
-        if not option.is_advised:
-            yield f"We make no recommendation on it, because {option.not_checked or NOT_IN_ORDER}."
-    last_letter = "ABC"[len(options)]
-    yield f"**{last_letter}. Do nothing.** That costs no work, and leaves this: {bug.harm}."
-    yield f"Recommendation: {advice(bug, results)}"
-    if tried := what_was_tried(bug, results):
-        yield tried
+        yield f"**B. A change of design.** {NO_REPAIR} {bug.unrepaired}"
+    yield f"**Or do nothing.** That leaves this: {bug.harm}."
 
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
-    """Yield what is assumed in a bug's report, and what its fixes could break."""
-    yield from filter(None, (bug.doubt, purge_in_words(bug)))
-    if bug.test_has_run:
-        yield "Fix A has not run against today's test suite, and we did not measure its cost."
-    else:
-        yield "We derived option A from the source, and have not tried it on Malachi's code."
-    if any(repair.changes_metadata for repair in planned_repairs(bug)):
-        yield f"{NEW_COMMANDS} That applies to option {'B' if larger_fix(bug) else 'A'}."
-    elif step := step_of(bug):
-        repairs = (PLAN[name] for name in step.changes if name in PLAN)
-        if any(repair.changes_metadata for repair in repairs):
-            yield f"{NEW_COMMANDS} That applies to other changes of step {step.number}."
+    """Yield what a bug's smallest fix could break, and what its evidence does not cover."""
+    if risk := bug.risk or bug.warning:
+        yield f"Option A has a risk. {risk}"
+    yield "We have not run Malachi's tests with option A."
+    yield from filter(None, (bug.with_purge, bug.doubt))
+
+
+def _verification_paragraphs(
+    bug: Bug, run: HarmfulRun | None, *, has_schedule: bool
+) -> Iterator[str]:
+    """Yield each test that we have for a bug, the most faithful one first."""
+    tests = [] if bug.tests_a_fixed_part else [*_test_paragraphs(bug, run)]
+    if has_schedule:
+        yield "This plays the bug on your real servers, in one VM, and fails while it is there:"
+        yield _code_block(f"mix compile\nmalachi-model findings {bug.name} --here", "sh")
+    if tests or not has_schedule:
+        yield from (reach_of_test(bug), *tests)
 
 
 def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
@@ -191,24 +152,6 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
         runs = (f"run --protocol documented --only {scenario}" for scenario in bug.scenarios)
         commands = ["init --lang elixir", *runs]
         yield _code_block("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
-
-
-def _model_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the commands that show a bug in the model."""
-    if commands := [f"findings {bug.name} --all"] if bug.protocol_bug else model_commands(bug):
-        yield "Our model checker shows the bug in a model of Malachi:"
-        yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
-
-
-def _fix_check_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the commands that list the order, and that compare a bug's step again."""
-    if step_of(bug) or bug.warning:
-        yield (
-            "These commands list our order of fixes, and repeat our comparison. The second prints"
-            " the runs that get worse. Its PASS only means that the results are those above:"
-        )
-        commands = f"malachi-model findings --plan\nmalachi-model findings {bug.name} --fixes"
-        yield _code_block(commands, "sh")
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:

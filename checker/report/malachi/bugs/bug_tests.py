@@ -20,11 +20,7 @@ from malachi_model.checker.support.inputs import shipped_toml
 
 RUN_BY_SCENARIOS = {"Broker", "ConsumePage", "SegmentRead"}
 RUN_BY_GENERATED_TESTS = {*RUN_BY_SCENARIOS, "Metadata", "ReplicatedMetadata"}
-TRIED = (
-    "It failed at its last assertion without that fix, and passed with it. We ran it on a shortened"
-    " copy of the functions on its path, with stand-ins for Raft and the stores, so its setup may"
-    " need adjusting in a checkout."
-)
+TRIED = "It failed at its last assertion without that fix, and passed with it."
 
 
 def server_test_name(bug: Bug) -> str:
@@ -49,8 +45,10 @@ def server_test(bug: Bug) -> str:
 def reach_of_test(bug: Bug) -> str:
     """Return a paragraph on whether a bug's test can see its smallest fix, and what we tried."""
     module = bug.fix_in.partition(".")[0]
+    if bug.tests_a_fixed_part:
+        return "Our ExUnit test covers only the part that Malachi has fixed."
     if server_test(bug):
-        tried = TRIED if bug.test_has_run else "We wrote it from the source, and never ran it."
+        tried = TRIED if bug.test_has_run else "We have not run it without that fix."
         return f"The test runs Malachi's own `{module}`, so it can see the smallest fix. {tried}"
     # A test is generated for a bug that has a `promise`: the sentence that names that test.
     if bug.protocol_bug and status_of(bug.protocol_bug).promise:
@@ -58,7 +56,7 @@ def reach_of_test(bug: Bug) -> str:
     elif bug.scenarios:
         subject, modules = "The conformance test", RUN_BY_SCENARIOS
     else:
-        return "We have no test for this bug. A regression test has to perform the numbered steps."
+        return "We have no ExUnit test for it. A regression test has to perform the numbered steps."
     if module in modules:
         return (
             f"{subject} runs Malachi's own `{module}`, so it can see the smallest fix. We have not"

@@ -49,7 +49,7 @@ def advice(bug: Bug, results: Results) -> str:
     return said
 
 
-def outcome_of_option_a(bug: Bug, *, is_brief: bool = False) -> str:
+def outcome_of_option_a(bug: Bug) -> str:
     """Return when `check` fails for a smaller fix, and what that fix leaves of its bug."""
     sentences = []
     if bug.warning:
@@ -58,8 +58,7 @@ def outcome_of_option_a(bug: Bug, *, is_brief: bool = False) -> str:
         others = f", with {listed(bug.passes_with)}" if bug.passes_with else ""
         sentences.append(f"It passes after step {bug.passes_after}{others}.")
     if bug.leaves:
-        rest = " in part" if is_brief else f": {bug.open_cases}"
-        sentences.append(f"The bug stays open{rest}.")
+        sentences.append(f"The bug stays open: {bug.open_cases}.")
     return " ".join(sentences)
 
 

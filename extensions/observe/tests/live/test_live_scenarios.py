@@ -181,7 +181,7 @@ def test_no_repair_closes_the_blank_primary(on_demo):
 
 @pytest.mark.slow
 def test_findings_prints_the_line_that_plays_the_scenario_of_a_bug(capsys, tmp_path):
-    assert run(["findings", "blank-primary"]) == Exit.OK
+    assert run(["findings", "blank-primary", "--all"]) == Exit.OK
     (line,) = (each for each in capsys.readouterr().out.splitlines() if each.endswith("--demo"))
 
     with simulated_time():

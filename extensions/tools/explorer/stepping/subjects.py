@@ -31,7 +31,7 @@ from malachi_model.checker.model.cases.case_types import (
 )
 from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug, BugStatus
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.counterexamples import assumptions
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -334,10 +334,11 @@ def catalog() -> Iterator[MenuEntry]:
     yield from (MenuEntry("The machine", each.name, each.sentence) for each in MACHINE_SCOPES)
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
-    for bug in sorted(BUGS.values(), key=lambda it: it.fixed_in is not None):
+    for bug in BUGS.values():
         if not bug.no_run or budget_showing(bug.name):
-            fixed = f" (fixed in {bug.fixed_in.release})" if bug.fixed_in else ""
-            yield MenuEntry("Bugs", bug.name, bug.title + fixed)
+            status = f"fixed in {bug.fixed_in.release}" if bug.fixed_in else bug.status
+            title = bug.title if bug.status == BugStatus.OPEN else f"{bug.title} ({status})"
+            yield MenuEntry("Bugs", bug.name, title)
     yield from (
         MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning)
         for each in COUNTEREXAMPLES

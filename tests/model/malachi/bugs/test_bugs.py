@@ -11,6 +11,7 @@ import shlex
 import shutil
 import subprocess
 from dataclasses import replace
+from math import ceil
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,9 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     FIRST,
     FIXED,
     OPEN_BUGS,
+    REPOSITORY,
+    BugEvidence,
+    BugStatus,
     file_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -39,7 +43,6 @@ from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
-    LEGEND,
     SUBJECTS,
     brief_lines,
     bug_row,
@@ -47,7 +50,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     model_commands,
     overview_lines,
     plan_lines,
-    smallest_fix,
+    smallest_change,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
@@ -55,6 +58,8 @@ from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
+from malachi_model.checker.tools.known_bugs.findings_here import has_schedule
+from malachi_model.checker.tools.known_bugs.findings_json import bug_json
 from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator
@@ -110,8 +115,9 @@ def test_a_bug_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug)
     invariant in `HIDING`.
     """
     broken = {name for scope in scripts_of(bug) for name in shortest_run(scope).broken}
+    moves_an_only_copy = bug.name == "late-move"  # its runs do, but Malachi never does
 
-    assert bug.hides == bool(broken & HIDING)
+    assert bug.hides == (bool(broken & HIDING) and not moves_an_only_copy)
 
 
 def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other():
@@ -153,46 +159,95 @@ def test_a_bare_findings_fits_one_screen(golden):
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
-def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_first(bug):
-    """Each link's text must agree with its address in line and commit.
+def test_an_issue_links_each_place_in_one_release_and_has_the_steps_and_the_smallest_fix(bug):
+    """Option A must be small: never the repair `fetch-topic`.
 
-    Option A must be small: never the repair `fetch-topic`, and a bug that takes several repairs
-    needs a smaller fix (`instead`).
+    A bug that takes several repairs needs a smaller fix (`instead`).
     """
     report = bug_report(bug, None)
-    links = re.findall(r"\.ex:(\d+) at (\w{8})\]\(\S+/blob/\2\w{32}/\S+\.ex#L\1\)", report)
+    links = re.findall(rf"\[`(\S+)`\]\({REPOSITORY}/blob/(\w+)/(\S+)#L(\d+)\)", report)
     first_option = re.search(r"(?m)^\*\*A\. .*", report)[0]
 
-    assert [int(line) for line, _ in links] == [bug.lines[place] for place in bug.places]
+    assert links == [
+        (name, bug.last_release.commit, file_of(name), str(place.line))
+        for name, place in bug.places.items()
+    ]
     assert len(bug.steps) >= 3
     assert all(step in report for step in bug.steps)
-    assert first_option.endswith(smallest_fix(bug))
+    assert first_option.endswith(smallest_change(bug))
     assert "fetch-topic" not in first_option
-    assert "Recommendation: " in report
     is_a_setting = bug.name == "short-set"  # its option A changes no code
     assert bug.fix_in in bug.places or ((bug.unrepaired or is_a_setting) and not bug.fix_in)
     assert bug.instead or len(planned_repairs(bug)) <= 1
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
-def test_a_report_has_none_of_the_notation_of_the_model_and_no_target_protocol(bug):
-    """Outside code blocks, a report has no names such as f1, r0.s0, F15 or A3, and no rule ids."""
-    prose = re.sub(r"(?s)```.*?```", "", bug_report(bug, None))
+def test_an_issue_has_at_most_400_words_before_its_test_and_none_of_our_own_terms(bug):
+    """Outside code blocks, it has no names such as f1, r0.s0, F15 or A3, and no rule ids."""
+    report = bug_report(bug, None, has_schedule=has_schedule(bug))
+    prose = re.sub(r"(?s)```.*?```", "", report)
 
+    assert len(report.partition("```")[0].split()) <= 400
     assert not re.search(r"\b(f\d|r\d\.s\d|[AF]\d+|[A-Z]{3}-\d+|target|glossary)\b", prose)
+    assert not re.search(r"`check`|[Ss]tep \d|[Oo]ur (step|order)|\b(budget|repair)s?\b", prose)
+    assert not {*SUBJECTS, *REPAIRS} & {*re.findall(r"[\w-]+", prose)}
+    assert ("--here" in report) == has_schedule(bug)
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_fits_one_screen_and_says_what_its_bug_needs(bug, capsys):
+    lines_of_the_searches = 1
+    command.show_any_bug(bug, {}, {}, is_whole=False)
+    printed = capsys.readouterr().out
+    rows = sum(max(1, ceil(len(line) / 100)) for line in printed.splitlines())
+    report = " ".join(printed.split())
+
+    assert rows + lines_of_the_searches <= 24
+    assert all(part in report for part in (bug.seen_as, *bug.steps, next(iter(bug.places))))
+    assert smallest_change(bug) in report or bug.status in {BugStatus.FIXED, BugStatus.WITHDRAWN}
+    for text in (report, bug_report(bug, None), " ".join(facts_of(bug).values())):
+        assert ("only a remote shell can start" in text) == bug.needs_split
+        assert ("which is off by default" in text) == bool(bug.needs_setting)
+        assert bug.known_upstream in text
+
+
+def test_the_reports_of_each_status_and_an_issue(capsys, golden):
+    for name in ("split-ids", "lagging-follower", "short-set", "damaged-head", "late-removal"):
+        command.show_any_bug(BUGS[name], {}, {}, is_whole=False)
+    assert run(["findings", "lasting-partition", "--issue"]) == 0
+
+    golden("findings", capsys.readouterr().out)
+
+
+@pytest.mark.parametrize(
+    ("name", "status", "evidence", "kind"),
+    [
+        ("gap-before-empty", "open", "run", "real nodes"),
+        ("partial-view", "open", "read", "read"),
+        ("short-set", "fixed upstream", "run", "real nodes"),
+        ("closed-head", "documented by Malachi", "run", "real nodes"),
+        ("late-removal", "withdrawn", "modelled", "model only"),
+    ],
+)
+def test_json_has_the_status_and_keeps_the_released_values(name, status, evidence, kind):
+    row = json.loads(json.dumps(bug_json(BUGS[name])))
+
+    assert (row["status"], row["evidence"], row["evidence_kind"]) == (status, evidence, kind)
+    assert bool(row["fixed_in"] or row["status_reason"]) == (status != "open")
+    assert {*map(type, row["places"].values())} == {str}
 
 
 @pytest.mark.parametrize(
     ("name", "said"),
     [
-        ("empty-before-last", "own `BrokerServer`, so it can see the smallest fix. It failed"),
+        ("empty-before-last", "covers only the part that Malachi has fixed"),
         ("low-horizon", "own `BrokerServer`, so it can see the smallest fix. It failed"),
-        ("returning-primary", "can see the smallest fix. We wrote it from the source, and never"),
+        ("returning-primary", "can see the smallest fix. We have not run it without"),
         ("split-ids", "can see the smallest fix. We have not run it with that fix"),
         ("gap-before-empty", "The conformance test runs Malachi's own `SegmentRead`"),
         ("thin-tail", "cannot see the smallest fix, because it only imitates `SelfHealing`"),
         ("stale-end", "cannot see the smallest fix, because it only imitates `BrokerServer`"),
-        ("late-move", "We have no test"),
+        ("late-move", "We have no ExUnit test"),
     ],
 )
 def test_a_report_says_whether_its_test_can_see_the_smallest_fix(name, said):
@@ -205,7 +260,7 @@ def test_a_test_that_we_have_run_is_whole_in_its_report(name):
     test = server_test(BUGS[name])
 
     assert "BrokerServer.start_link" in test
-    assert test in bug_report(BUGS[name], None)
+    assert (test in bug_report(BUGS[name], None)) != BUGS[name].tests_a_fixed_part
 
 
 @pytest.mark.long
@@ -227,8 +282,10 @@ def test_the_manual_ranks_the_same_bugs_first():
     assert re.findall(r"(?m)^\d\. `([\w-]+)`", page) == list(FIRST)
 
 
-def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
-    assert {it for it in BUGS if it in LEGEND} == {it.name for it in BUGS.values() if it.on_nodes}
+def test_exactly_the_bugs_that_showed_on_real_nodes_say_what_was_seen_there():
+    seen = {name for name, bug in BUGS.items() if bug.evidence == BugEvidence.NODES}
+
+    assert seen == {name for name, bug in BUGS.items() if bug.on_nodes}
 
 
 @pytest.mark.parametrize(
@@ -373,17 +430,6 @@ def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
     assert ", ".join(report["unrepaired"]) in paragraphs[-1]
 
 
-@pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.on_nodes])
-def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_manual(name):
-    docs = Path(__file__).parents[4] / "docs"
-    results = (docs / "reference/compared.md").read_text("utf-8").partition("## Running nodes")[2]
-    summary = (docs / "reference" / "holes.md").read_text("utf-8").partition("ran as a cluster")[2]
-
-    assert name in LEGEND
-    assert f"`{name}`" in results
-    assert f"`{name}`" in summary.partition("\n")[0]
-
-
 def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):
     """`test_released.py` compares the rows of the counterexamples,
     so their searches are left out.
@@ -436,20 +482,17 @@ def test_a_bug_that_is_no_protocol_bug_selects_no_counterexample(capsys):
 @pytest.mark.long_except(every=15)
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
-def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
-    """Print the bug as an issue, and run the commands in it: `check` must fail, and `findings`
-    pass. A report that proposes `fetch-topic` must mention the machine version. It has a test, or
-    says that it has none.
-    """
+def test_an_issue_has_the_sections_of_the_template_and_the_whole_report_shows_its_runs(bug, capsys):
+    """The issue has a test, or says that it has none. Each `check` of the report must fail."""
     assert run(["findings", bug.name, "--issue"]) == 0
     report = capsys.readouterr().out
-    commands = re.findall(r"(?m)^malachi-model (check .*|findings \w\S+(?: --all)?)$", report)
+    has_test = any(it in report for it in ("```elixir", "conform run", "--here"))
+    commands = [f"findings {bug.name} --all"] if bug.protocol_bug else model_commands(bug)
 
     assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
-    assert ("machine version" in report) >= ("`fetch-topic`" in report)
-    assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
+    assert has_test != ("We have no ExUnit test" in report)
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
-    codes = [0] if bug.protocol_bug else [int(it.startswith("check")) for it in model_commands(bug)]
+    codes = [int(it.startswith("check")) for it in commands]
     assert [run(shlex.split(each)) for each in commands] == codes
     assert "known violation" not in capsys.readouterr().out
 

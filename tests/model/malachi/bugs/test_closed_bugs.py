@@ -8,7 +8,13 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine import bug_files
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, CLOSED_BUGS, OPEN_BUGS, bugs_in
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    CLOSED_BUGS,
+    OPEN_BUGS,
+    BugStatus,
+    bugs_in,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, read_fixes
 from malachi_model.checker.model.malachi.fixes.fix_check import unfixed
@@ -26,7 +32,23 @@ FILES = bug_files.bug_files()
 
 def test_a_release_has_the_bugs_that_it_has_not_closed():
     assert {"refused-command", "short-set"} <= bugs_in(OLDEST).keys() - bugs_in(NEWEST).keys()
-    assert BUGS.keys() - OPEN_BUGS.keys() == CLOSED_BUGS.keys()
+    assert BUGS.keys() - bugs_in(NEWEST).keys() == CLOSED_BUGS.keys()
+
+
+def test_only_open_bugs_count_and_they_come_first():
+    statuses = [bug.status for bug in BUGS.values()]
+
+    assert statuses.count(BugStatus.OPEN) == len(OPEN_BUGS)
+    assert [*BUGS][: len(OPEN_BUGS)] == [*OPEN_BUGS]
+    assert {*statuses} == {*BugStatus}
+    assert len({FILES[name]["rank"] for name in BUGS}) == len(BUGS)
+
+
+@pytest.mark.parametrize("name", ["closed-head", "late-removal", "expired-fence"])
+def test_a_bug_that_does_not_count_is_still_tolerated_and_can_be_declared_fixed(name):
+    assert name not in OPEN_BUGS
+    assert name in dict(tolerance_for(FILES, unfixed(NEWEST)).bugs)
+    assert name in read_fixes([name], Path()).bugs
 
 
 def test_each_fix_names_a_release_a_whole_commit_and_cases_of_its_own_bug():
@@ -99,7 +121,7 @@ def test_a_fix_of_the_owner_has_to_close_what_it_has_taken_over():
 
 def test_findings_counts_only_open_bugs_and_still_describes_a_closed_one(capsys):
     assert run(["findings"]) == 0
-    assert f"Malachi v0.30.0 has {len(OPEN_BUGS)} known bugs" in capsys.readouterr().out
+    assert f"Malachi v0.30.0 has {len(OPEN_BUGS)} open bugs" in capsys.readouterr().out
 
     assert run(["findings", "stale-ring"]) == 0
     assert "Malachi fixed it in v0.29.2 (0491c4a2)" in capsys.readouterr().out
@@ -110,6 +132,15 @@ def test_the_manual_lists_each_closed_bug_with_its_fix():
     rows = re.findall(r"(?m)^\| `([\w-]+)` \| (v[^|]*) \|", page)
 
     assert dict(rows) == {name: str(bug.fixed_in) for name, bug in CLOSED_BUGS.items()}
+
+
+def test_the_manual_lists_each_other_bug_that_does_not_count():
+    page = (ROOT / "docs/reference/holes.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| `([\w-]+)` \| (documented by Malachi|withdrawn) \|", page)
+
+    assert dict(rows) == {
+        it.name: it.status for it in BUGS.values() if it.documented or it.withdrawn
+    }
 
 
 @pytest.mark.parametrize("form", ["", ":own"])

@@ -26,7 +26,6 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     facts_of,
     plan_lines,
 )
-from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.known_ids import describe_repair
@@ -118,7 +117,7 @@ def test_a_bug_report_asks_for_its_changes_in_that_order():
     then their prerequisites.
     """
     for bug in (each for each in BUGS.values() if each.repairs and each.instead):
-        option = re.search(r"(?m)^\*\*B\. .*", bug_report(bug, None))[0]
+        option = facts_of(bug)["Fix B"]
         own, _, before = option.partition("This builds on")
 
         assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)

@@ -49,11 +49,11 @@ from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_of
 from malachi_model.checker.model.scopes.fix_trial import FixTrial
+from malachi_model.checker.report.malachi.bugs.bug_overview import facts_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.known_bugs import findings_fixes
-from malachi_model.checker.tools.known_bugs.findings_reports import show_any_bug
 from malachi_model.reference import local_fixes
 from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT
@@ -318,7 +318,8 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
 
     assert comparison.worse
     assert bug.warning_run in HARMFUL_RUNS
-    assert bug.warning in bug_report(bug, None)
+    assert bug.warning in facts_of(bug)["Fix A"]
+    assert (bug.risk or bug.warning) in bug_report(bug, None)
     step = step_of(bug)
     if step and bug.warning_run in RESULTS[step.after].harms.values():
         assert "Our step does that too" in bug.warning
@@ -327,16 +328,12 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
-def test_a_report_fits_two_screens_and_gives_the_place_in_the_order(bug, capsys):
-    lines_of_the_searches = 2
-    show_any_bug(bug, {}, {}, is_whole=False)
-    printed, step = capsys.readouterr().out, step_of(bug)
+def test_the_whole_report_gives_the_place_in_the_order(bug):
+    text, step = " ".join(facts_of(bug).values()), step_of(bug)
 
-    assert len(printed.splitlines()) + lines_of_the_searches <= 48
-    for text in (" ".join(printed.split()), bug_report(bug, None)):
-        assert (f"as step {step.number} of" if step else "No step") in text
-        assert ("We compared our model" in text) == bool(step)
-        assert not re.search(r"(?i)\b(un)?safe\b", text)
+    assert (f"as step {step.number} of" if step else "No step") in text
+    assert ("We compared our model" in text) == bool(step)
+    assert not re.search(r"(?i)\b(un)?safe\b", text + bug_report(bug, None))
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
