@@ -110,7 +110,7 @@ def test_the_walks_of_each_protocol_have_every_action_and_setting(protocol):
 
     words = {word for it in budgets for word in (*it.budget, *it.constants)}
 
-    assert words >= {*all_kinds(), *CONSTANTS} - {"brokers", "soft_racks", "written"}
+    assert words >= {*all_kinds(), *CONSTANTS} - {"brokers", "soft_racks", "written", "in_order"}
     assert {it.constants.get("frontends", 2) for it in budgets} >= {2, 3}
 
 

@@ -40,6 +40,12 @@ from malachi_model.checker.support.output import say, write_file, write_json
     said="Only let the servers follow this many random walks of the machine, and compare the two"
     " after each step.",
 )
+@click.option(
+    "--follow",
+    metavar="CASE|BUDGET",
+    help="Only let the servers follow a saved run of the machine, or a budget's counterexample."
+    " That confirms it, or says why it is impossible.",
+)
 @click.option("--no-stored", is_flag=True, help="Leave out the schedules of the known bugs.")
 @int_option("--runs", least=0, said="Play this many random runs, however long they take.")
 @click.option(
@@ -105,7 +111,7 @@ def servers(
         for stored in stored_schedules.stored_schedules():
             say(f"{stored.name}: {stored.about}")
         return Exit.OK
-    if not given["walks"] and (declared := configured_fixes(config)):
+    if not (given["walks"] or given["follow"]) and (declared := configured_fixes(config)):
         fixed += tuple(fix.bug.name for fix in declared.entries if not fix.leaves)
     result = library.check_servers(fixed=fixed, stored=not no_stored, shrink=not no_shrink, **given)
     conclusion, text = result.conclusion, "\n".join(result.lines())

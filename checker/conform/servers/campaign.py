@@ -20,6 +20,7 @@ from malachi_model.checker.conform.servers.builds import Build, find_build
 from malachi_model.checker.conform.servers.causes import CAUSES
 from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES
 from malachi_model.checker.conform.servers.following import Following
+from malachi_model.checker.conform.servers.machine_runs import machine_run
 from malachi_model.checker.conform.servers.schedules import Schedule
 from malachi_model.checker.conform.servers.stored_schedules import stored_schedules, variation_of
 from malachi_model.checker.conform.servers.trials import Bench, Shrinking, Trial
@@ -28,7 +29,7 @@ from malachi_model.checker.conform.servers.vm import (
     UndecidedError,
     compile_scheduler,
 )
-from malachi_model.checker.conform.servers.walks import Walk
+from malachi_model.checker.conform.servers.walks import start_of_walks, walk
 from malachi_model.checker.support.processes import BREATH, REQUEST
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
@@ -51,6 +52,8 @@ class Request:
     """Schedules with their names. If there are any, nothing else is played."""
     walks: int = 0
     """The walks of the machine to follow. If there are any, nothing else is played."""
+    follow: str = ""
+    """A budget of the machine, or the file of a case. If there is one, nothing else is played."""
     plays_stored: bool = True
     runs: int | None = None
     max_seconds: float | None = None
@@ -61,6 +64,11 @@ class Request:
     jobs: int = 1
     shrinks: bool = True
     driver: Path = MALACHI_DRIVER
+
+    @property
+    def is_following(self) -> bool:
+        """Whether the servers follow the machine."""
+        return bool(self.walks or self.follow)
 
     @property
     def seconds(self) -> float:
@@ -122,14 +130,15 @@ def run_campaign(request: Request) -> Outcome:
     base = None if request.base is None else find_build(request.base)
     with METER.running("compiling the scheduler"), ExitStack() as stack:
         scheduler = compile_scheduler(request.driver)
-        jobs = 1 if request.walks else min(request.jobs, len(request.schedules) or request.jobs)
+        jobs = min(request.jobs, len(request.schedules) or request.jobs)
+        jobs = 1 if request.is_following else jobs
         benches = [
             stack.enter_context(Bench(build, base, scheduler, request.fixed)) for _ in range(jobs)
         ]
         outcome = Outcome(request, build)
         with REQUEST:
-            if request.walks:
-                _follow_walks(outcome, benches[0])
+            if request.is_following:
+                _follow_machine(outcome, benches[0])
                 return outcome
             bench = Workers(outcome, benches).work()
             if outcome.failure and bench and request.shrinks:
@@ -139,20 +148,25 @@ def run_campaign(request: Request) -> Outcome:
         return outcome
 
 
-def _follow_walks(outcome: Outcome, bench: Bench) -> None:
-    request, version = outcome.request, outcome.build.version
+def _follow_machine(outcome: Outcome, bench: Bench) -> None:
+    request, following, version = outcome.request, outcome.following, outcome.build.version
     release = release_for(version) if version else NEWEST
     METER.expect(dict.fromkeys(range(request.walks), 1))
-    for number in range(request.walks):
-        METER.show(f"{number} of {counted(request.walks, 'walk')}")
-        try:
-            outcome.following.follow(bench.vm, Walk(release, f"{request.seed}/{number}"))
-        except UndecidedError as error:
-            outcome.undecided = f"walk {number + 1}", str(error)
-        METER.advance(number)
-        outcome.is_interrupted = REQUEST.is_made
-        if outcome.following.difference or outcome.undecided or outcome.is_interrupted:
-            return
+    name = request.follow
+    try:
+        if request.follow:
+            METER.show(f"following {name}")
+            following.confirm(bench.vm, machine_run(name, release, request.max_seconds))
+        for number in range(request.walks):
+            METER.show(f"{number} of {counted(request.walks, 'walk')}")
+            name, start = f"walk {number + 1}", start_of_walks(release)
+            following.follow(bench.vm, start, walk(start, f"{request.seed}/{number}"))
+            METER.advance(number)
+            if following.difference or REQUEST.is_made:
+                break
+    except UndecidedError as error:
+        outcome.undecided = name, str(error)
+    outcome.is_interrupted = REQUEST.is_made
 
 
 def fixed_tasks(request: Request) -> list[Task]:

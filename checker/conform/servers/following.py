@@ -1,116 +1,77 @@
-"""Lets the real servers follow a walk of the machine, and compares the two after each step.
-
-The clock stands still, as in the machine. So no timer fires, and the walk alone decides when a node
-refreshes, rolls or expires.
-"""
+"""Lets the real servers follow runs of the machine, and compares the two after each step."""
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from malachi_model.checker.conform.servers.history import Violation
+from malachi_model.checker.conform.servers.machine_runs import MachineRun
 from malachi_model.checker.conform.servers.playing import Run
-from malachi_model.checker.conform.servers.schedules import CONTROL_PLANE, Setup
+from malachi_model.checker.conform.servers.steering import ImpossibleError, Steering, Stride
 from malachi_model.checker.conform.servers.vm import Vm
-from malachi_model.checker.conform.servers.walks import NODES, Link, Stride, Walk, node_of
-from malachi_model.reference.machine import actions
+from malachi_model.checker.machine.connections import node_of
+from malachi_model.checker.machine.labels import step_text
 from malachi_model.reference.machine.state import State
 from malachi_model.spec.truth import edge_of
-
-SETUP = Setup(NODES, topic="e", settings={"retention_max_bytes": 0})
-"""Malachi places this topic's first four segments as the walks do: on n1, n2, n3 and n1."""
-LABELS = {
-    actions.replicate: "replica_append",
-    actions.fence: "seal_async",
-    actions.seal: "seal_result",
-}
-"""How the label of the real message begins, for each message of the machine between nodes."""
-ANSWER_OF_A_FOLLOWER = "replica_ack"
 
 type Summary = dict[str, object]
 
 
-class ImpossibleError(Exception):
-    """The servers cannot take a step, for a reason that is no difference. The message gives it."""
-
-
 @dataclass
 class Following:
-    """What has become of some walks."""
+    """What has become of some runs."""
 
     agreed: int = 0
     steps: int = 0
+    actions: Counter[str] = field(default_factory=Counter)
     impossible: Counter[str] = field(default_factory=Counter)
-    """The walks that agreed until a step was impossible, by the reason."""
-    difference: list[str] = field(default_factory=list)
-    """The first difference in one line, and then the steps that lead to it."""
+    """The runs that agreed until a step was impossible, by the reason."""
+    difference: str = ""
+    taken: list[str] = field(default_factory=list)
+    """The steps of the last run, up to any difference or impossible step."""
+    expected: str = ""
+    """The invariant that the machine violates, if the run is a counterexample."""
+    violation: Violation | None = None
+    """What the servers have violated after it. The machine's invariant is preferred."""
+    unfinished: str = ""
 
-    def follow(self, vm: Vm, walk: Walk) -> None:
-        """Perform a walk on a fresh cluster, and count it. Raises UndecidedError."""
-        run = Run(vm, SETUP)
-        taken: list[str] = []
-        run.clients.redirects = 0  # in the machine, a client's next try is a step of its own
+    def confirm(self, vm: Vm, run: MachineRun) -> None:
+        """Follow one run. After a counterexample, the cluster is judged as after a schedule."""
+        self.expected, self.unfinished = run.invariant, run.unfinished
+        if run.impossible:
+            self.impossible[run.impossible] += 1
+        elif not run.unfinished:
+            steering = self.follow(vm, run.start, run.strides)
+            if steering and run.invariant:
+                steering.finish()
+                found = steering.run.violations.values()
+                self.violation = min(found, key=lambda it: it.invariant != run.invariant, default=None)
+
+    def follow(self, vm: Vm, start: State, strides: Iterable[Stride]) -> Steering | None:
+        """Count a run on a fresh cluster. Return that if it agrees. Raises UndecidedError."""
+        steering = Steering(vm, start)
+        self.taken = []
         try:
-            for stride in walk:
-                place = " to ".join(stride.link or [node_of(stride.step.frontend)])
-                taken.append(f"{len(taken) + 1:>3}. {stride.step.action.__name__} ({place})")
-                if difference := _perform(run, stride) or _compare(run, stride.state):
-                    self.difference = [difference, *taken]
-                    return
+            for number, stride in enumerate(strides, 1):
+                self.taken.append(f"{number:>3}. {step_text(stride.before, stride.step)}")
+                self.difference = steering.take(stride) or _compare(steering.run, stride.after)
+                if self.difference:
+                    return None
                 self.steps += 1
-            self.agreed += 1
+                self.actions[stride.step.action.__name__] += 1
         except ImpossibleError as error:
             self.impossible[str(error)] += 1
+            return None
+        self.agreed += 1
+        return steering
 
 
-def _perform(run: Run, stride: Stride) -> str | None:
-    """Take a step on the servers. Return a difference if they lack its message."""
-    action, node = stride.step.action, node_of(stride.step.frontend)
-    if stride.link:
-        if not _deliver(run, stride.link, LABELS[action]):
-            return f"the servers have no {LABELS[action]} next on that link"
-        if action is actions.replicate:
-            _deliver(run, (stride.link[1], stride.link[0]), ANSWER_OF_A_FOLLOWER)
-    elif action is actions.consume:
-        consumer, cursors = run.clients.consumer, None
-        while cursors != consumer.cursors:
-            cursors = dict(consumer.cursors)
-            run.make(("consume", node))
-            _finish_calls(run)
-    elif action is actions.restart:
-        run.make(("kill", node, "broker"))
-    else:
-        run.make(("sweep" if action is actions.expire else action.__name__, node))
-    _finish_calls(run)
-    return None
-
-
-def _deliver(run: Run, link: Link, label: str) -> bool:
-    """Let the next message on a link arrive, if its label begins as expected."""
-    if not any(tuple(it[:2]) == link and it[2].startswith(label) for it in run.cluster.waiting):
-        return False
-    run.cluster.deliver(*link)
-    return True
-
-
-def _finish_calls(run: Run) -> None:
-    """Deliver all that is no message of the machine, such as commands, reads and probes."""
-
-    def calls() -> list[list[str]]:
-        waiting = run.cluster.waiting
-        labels = tuple(LABELS.values())
-        return [it for it in waiting if CONTROL_PLANE in it or not it[2].startswith(labels)]
-
-    while waiting := calls():
-        run.cluster.deliver(*waiting[0][:2])
-    if run.clients.consumer.asking:
-        raise ImpossibleError("a read would have to overtake a message on its connection")
-
-
-def _compare(run: Run, state: State) -> str | None:
+def _compare(run: Run, state: State) -> str:
     expected, actual = _summary_of_machine(state), _summary_of_servers(run)
     for subject in sorted({*expected, *actual}):
         if (ours := expected.get(subject)) != (theirs := actual.get(subject)):
             return f"{subject}: the machine has {ours}, and the servers have {theirs}"
-    return None
+    return ""
 
 
 def _summary_of_machine(state: State) -> Summary:
@@ -119,9 +80,9 @@ def _summary_of_machine(state: State) -> Summary:
         "delivered": [value.decode() for value in state.delivered],
     }
     for segment_id, segment in state.metadata.segments.items():
-        name = f"s{segment_id.seq}"
+        name = f"r{segment_id.range_id.seq}/s{segment_id.seq}"
         summary[f"the bounds of {name}"] = segment.start_offset, edge_of(segment)
-        summary[f"the primary of {name}"] = node_of(segment.replica_set[0])
+        summary[f"the replicas of {name}"] = [*map(node_of, segment.replica_set)]
         for broker, log in state.copies(segment_id).items():
             values = [record.value.decode() for record in log.records]
             summary[f"the copy of {name} on {node_of(broker)}"] = values or None
@@ -138,8 +99,9 @@ def _summary_of_servers(run: Run) -> Summary:
         "delivered": run.clients.consumer.delivered,
     }
     for segment in run.history.audit:
-        summary[f"the bounds of {segment.name}"] = segment.start, segment.end
-        summary[f"the primary of {segment.name}"] = segment.replicas[0]
+        name = f"r{segment.range}/s{segment.number}"
+        summary[f"the bounds of {name}"] = segment.start, segment.end
+        summary[f"the replicas of {name}"] = [*segment.replicas]
         for node, copy in segment.copies.items():
-            summary[f"the copy of {segment.name} on {node}"] = [*copy.values()] or None
+            summary[f"the copy of {name} on {node}"] = [*copy.values()] or None
     return summary

@@ -1,7 +1,7 @@
 """`check_servers`, which does in Python what `malachi-model conform servers` does."""
 
 from collections.abc import Collection, Iterable
-from os import PathLike
+from os import PathLike, fspath
 from pathlib import Path
 
 from malachi_model.checker.conform.servers.campaign import Request, run_campaign
@@ -24,6 +24,7 @@ def check_servers(
     fixed: Collection[str] = (),
     schedules: Iterable[str | PathLike[str]] = (),
     walks: int | None = None,
+    follow: AnyPath | None = None,
     stored: bool = True,
     runs: int | None = None,
     max_seconds: float | None = None,
@@ -46,12 +47,15 @@ def check_servers(
         raise CommandError("`runs` has to be at least 0, and `jobs` at least 1")
     if walks and (schedules or base or fixed or runs is not None or max_seconds):
         raise CommandError("--walks only compares the servers with the machine: give it alone")
+    if follow and (schedules or base or fixed or runs is not None or walks):
+        raise CommandError("--follow only plays one run of the machine: give it alone")
     request = Request(
         checkout=Path(checkout),
         base=None if base is None else Path(base),
         fixed=frozenset(fixed),
         schedules=[(str(path), read_schedule(Path(path))) for path in schedules],
         walks=walks or 0,
+        follow=fspath(follow or ""),
         plays_stored=stored,
         runs=runs,
         max_seconds=max_seconds,

@@ -8,7 +8,7 @@ defmodule Scheduler.Driver do
   """
 
   alias Malachi.BrokerServer
-  alias Malachi.Cluster.{MembershipServer, ReplicationServer, RetentionCoordinator}
+  alias Malachi.Cluster.{HealCoordinator, MembershipServer, ReplicationServer, RetentionCoordinator}
   alias Scheduler.{Inside, Network, Raft}
 
   @metadata :scheduled_metadata
@@ -100,6 +100,7 @@ defmodule Scheduler.Driver do
     case Supervisor.start_link(children, strategy: :one_for_one) do
       {:ok, supervisor} ->
         Process.register(self(), __MODULE__)
+        Inside.put(:supervisor, supervisor)
         Inside.report(%{kind: :ready})
 
         receive do
@@ -243,11 +244,18 @@ defmodule Scheduler.Driver do
     {:ok, Map.put(look, :settings, settings(topic, metadata))}
   end
 
-  # A client asks the control plane for its routes.
+  defp perform(_topic, request) do
+    steer(request)
+    {:ok, %{}}
+  end
+
+  # A client asks the control plane for its routes. The machine's client asks its node.
   defp route(topic, key) do
     position = Malachi.Keyspace.position_of(key, 2 ** @keyspace_bits)
 
-    Enum.find_value(Raft.peek(@metadata).ranges, {topic, 0}, fn {id, range} ->
+    routes = if Inside.get(:hash, nil), do: BrokerServer.metadata(@broker), else: Raft.peek(@metadata)
+
+    Enum.find_value(routes.ranges, {topic, 0}, fn {id, range} ->
       if range.state == :active and position >= range.key_start and position < range.key_end, do: id
     end)
   end
@@ -304,6 +312,76 @@ defmodule Scheduler.Driver do
     {:ok, entries} = Malachi.Wire.Batch.decode(IO.iodata_to_binary(batch), options)
     entries
   end
+
+  # Following the machine: these decide what a hash, a timer or the membership otherwise does.
+
+  defp steer(%{"do" => "place", "rankings" => rankings}) do
+    Inside.put(:hash, fn
+      {{{_topic, range}, number}, {_store, node}} ->
+        ranking = Enum.at(rankings, rem(range + number, length(rankings)))
+        Enum.find_index(ranking, &(&1 == Atom.to_string(node)))
+
+      other ->
+        :erlang.phash2(other, 2 ** 27)
+    end)
+  end
+
+  # The first half of a refresh, which asks no store where the ranges end.
+  defp steer(%{"do" => "view"}) do
+    :sys.replace_state(@broker, &BrokerServer.reconcile_synchronously/1)
+  end
+
+  defp steer(%{"do" => "notice", "live" => live}) do
+    :sys.replace_state(@broker, fn state ->
+      noticed = BrokerServer.refresh_placement(%{state | live_brokers: fn -> stores(live) end})
+      %{noticed | live_brokers: state.live_brokers}
+    end)
+  end
+
+  defp steer(%{"do" => "roll_own"}) do
+    segments = Enum.sort(BrokerServer.metadata(@broker).segments)
+    BrokerServer.request_rolls(@broker, for({_, %{state: :active} = it} <- segments, do: it))
+  end
+
+  defp steer(%{"do" => "store", "up" => up?}) do
+    change = if up?, do: :restart_child, else: :terminate_child
+    apply(Supervisor, change, [Inside.get(:supervisor, nil), server("store")])
+  end
+
+  # A second healer makes one pass. Its other jobs get no time, or no answers to their probes.
+  defp steer(%{"do" => "pass", "job" => job, "live" => live}) do
+    usual = Malachi.Application.heal_opts(fn -> BrokerServer.metadata(@broker) end, fn -> false end)
+    {probe, fence} = {HealCoordinator.default_probe(1_000), HealCoordinator.default_fence(1_000)}
+    asked = if job == "heal", do: [], else: stores(live)
+
+    steered = [
+      live_brokers: fn -> stores(live) end,
+      probe: &if(&1 in asked, do: probe.(&1, &2, &3), else: {:error, :unreachable}),
+      fence: &(go_on() && fence.(&1, &2, &3)),
+      apply_command: &(go_on() && usual[:apply_command].(&1)),
+      failed_state: fn _store, _segments -> [] end,
+      # Short copies get half of this time, which rounds to none.
+      heal_opts: Keyword.put(usual[:heal_opts], :pass_budget_ms, if(job == "heal", do: 1, else: 0)),
+      settle_budget: 0
+    ]
+
+    no_orphans = if job == "seal_orphans", do: [], else: [seal_state: fn _, _ -> %{} end]
+    {:ok, healer} = GenServer.start(HealCoordinator, Keyword.merge(usual, steered ++ no_orphans))
+    Inside.put(:steered_healer, healer)
+    spawn(fn -> HealCoordinator.heal_now(healer, :infinity) end)
+  end
+
+  defp steer(%{"do" => "go_on", "count" => count}) do
+    for _ <- 1..count, do: send(Inside.get(:steered_healer, nil), :go_on)
+  end
+
+  defp go_on do
+    receive do
+      :go_on -> true
+    end
+  end
+
+  defp stores(nodes), do: for(node <- nodes, do: {server("store"), String.to_atom(node)})
 
   # The disks
 

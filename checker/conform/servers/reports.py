@@ -18,9 +18,9 @@ from malachi_model.checker.conform.servers.campaign import (
 from malachi_model.checker.conform.servers.causes import causes_of
 from malachi_model.checker.conform.servers.drawing import FAULTS, OPTIONAL, REQUESTS
 from malachi_model.checker.conform.servers.following import Following
+from malachi_model.checker.conform.servers.steering import FOLLOWED
 from malachi_model.checker.conform.servers.stored_schedules import stored_schedules
 from malachi_model.checker.conform.servers.vm import MALACHI_DRIVER
-from malachi_model.checker.conform.servers.walks import BUDGET
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_mermaid,
     sequence_svg,
@@ -78,10 +78,12 @@ class ServersResult:
         """The verdict, with the items from which it follows."""
         version = self.outcome.build.version
         claim = "no invariant is violated" + ", except by known bugs" * bool(self.excused)
+        if self.outcome.request.is_following:
+            claim = "the servers follow the machine"
         return conclude(
             Checklist(
                 protocol="the real servers" + (f" of v{version}" if version else ""),
-                claim="the servers follow the machine" if self.outcome.request.walks else claim,
+                claim=claim,
                 items=[*_items(self.outcome), *_untried_fixes(self.outcome)],
                 limits=" ".join([*_limits(self.outcome), *limits_of_shrinking()]),
                 next_step=self._next_step(),
@@ -106,14 +108,16 @@ class ServersResult:
 
     def as_json(self) -> dict[str, Any]:
         """Return the JSON report."""
-        outcome = self.outcome
+        outcome, following = self.outcome, self.outcome.following
         return {
             "conclusion": self.conclusion.as_json(),
             "version": outcome.build.version,
             "seed": outcome.request.seed,
             "runs": outcome.played[RANDOM],
-            "walks": outcome.following.agreed,
-            "difference": outcome.following.difference,
+            "walks": following.agreed,
+            "difference": [following.difference, *following.taken] if following.difference else [],
+            "impossible": dict(following.impossible),
+            "confirmed": following.violation and following.violation.invariant,
             "events": outcome.events,
             "moves": dict(sorted(outcome.moves.items())),
             "excused": self.excused,
@@ -131,9 +135,11 @@ def _items(outcome: Outcome) -> Iterator[Item]:
     elif outcome.undecided:
         yield Untested(*outcome.undecided)
     elif outcome.following.difference:
-        yield Failed("a walk of the machine", outcome.following.difference[0], "differs")
+        yield Failed("a run of the machine", outcome.following.difference, "differs")
     elif outcome.is_interrupted:
         yield Untested("the remaining runs", "interrupted", Exit.UNFINISHED)
+    elif request.follow:
+        yield _item_of_one_run(request.follow, outcome.following)
     elif request.walks:
         yield Passed("the walks", outcome.following.agreed, "walk")
     elif not request.schedules and outcome.played[RANDOM] < (request.runs or 0):
@@ -142,6 +148,19 @@ def _items(outcome: Outcome) -> Iterator[Item]:
         count = outcome.played[kind] - bool(failure and failure.task.kind == kind)
         if count:
             yield Passed(f"the {kind}s", count, kind)
+
+
+def _item_of_one_run(name: str, following: Following) -> Item:
+    if violation := following.violation:
+        return Failed(violation.invariant, violation.harm, "confirmed")
+    if following.unfinished:
+        return Untested(name, following.unfinished, Exit.UNFINISHED)
+    if following.impossible:
+        return Untested(name, next(iter(following.impossible)), kind="impossible")
+    if following.expected:
+        reason = "the servers take each step, but then keep each invariant that judges them"
+        return Untested(name, reason, kind="not confirmed")
+    return Passed(name, following.steps, "step")
 
 
 def _untried_fixes(outcome: Outcome) -> Iterator[Item]:
@@ -153,8 +172,10 @@ def _untried_fixes(outcome: Outcome) -> Iterator[Item]:
 
 def _limits(outcome: Outcome) -> Iterator[str]:
     yield "Raft is a stand-in, which runs Malachi's own state machines."
-    if outcome.request.walks:
-        yield f"The walks have only {listed([action.__name__ for action in BUDGET])}."
+    if outcome.request.is_following:
+        if outcome.request.walks:
+            unused = [name for name in FOLLOWED if not outcome.following.actions[name]]
+            yield f"Not exercised: {listed([*unused, 'the actions that cannot be followed'])}."
         return
     unused = [name for name in (*REQUESTS, *FAULTS) if not outcome.moves[name]]
     if outcome.played[RANDOM]:
@@ -183,8 +204,8 @@ def _stored_results(outcome: Outcome) -> list[dict[str, Any]]:
 
 
 def _lines(outcome: Outcome) -> Iterator[str]:
-    if outcome.request.walks:
-        yield from _lines_of_walks(outcome.following)
+    if outcome.request.is_following:
+        yield from _lines_of_following(outcome.following, is_one_run=not outcome.request.walks)
         return
     results = _stored_results(outcome)
     shown = sorted({it["bug"] for it in results if it["shown"]})
@@ -209,13 +230,18 @@ def _lines(outcome: Outcome) -> Iterator[str]:
     yield ""
 
 
-def _lines_of_walks(following: Following) -> Iterator[str]:
-    yield f"The servers and the machine agree after each of {counted(following.steps, 'step')}."
-    for reason, count in following.impossible.items():
+def _lines_of_following(following: Following, *, is_one_run: bool) -> Iterator[str]:
+    if following.expected:
+        yield f"The machine's counterexample violates {following.expected}."
+    if following.taken:
+        steps = counted(following.steps, "step")
+        yield f"The servers and the machine agree after each of {steps}."
+    for reason, count in () if is_one_run else following.impossible.most_common():
         yield f"{counted(count, 'walk')} ended early, because {reason}."
     if following.difference:
         yield "They differ after these steps:"
-        yield from following.difference[1:]
+    if following.difference or is_one_run:
+        yield from following.taken
     yield ""
 
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import cast
 
+from malachi_model.checker.machine import connections
 from malachi_model.checker.machine.budgets import (
     BUDGETED,
     CONSTANTS,
@@ -140,6 +141,8 @@ def _mistake_in_cluster(settings: MachineSettings) -> str:
     replicas = settings.constants.get("replicas", REPLICAS)
     if (brokers := settings.constants.get("brokers", replicas)) < replicas:
         return f"{replicas} replicas need as many brokers: write replicas={brokers}"
+    if settings.constants.get(connections.IN_ORDER) and not settings.release:
+        return "in_order=1 is about the connections of Malachi's nodes: add callers=today"
     if not settings.constants:
         return ""
     start = start_of(replace(settings, budget={}))
@@ -285,9 +288,11 @@ def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:
     # A frozen class fits no protocol with attributes, so a test compares the two classes instead.
     chosen = cast("machine_rules.Rules", rules)
     constants = {**settings.constants}
-    written = constants.pop("written", 0)
+    written, is_in_order = constants.pop("written", 0), constants.pop(connections.IN_ORDER, 0)
     start = initial(chosen, is_today=settings.release is not None, **constants)
     layers = layers_for(settings.budget, settings.experiment.layer if settings.experiment else None)
+    if is_in_order:
+        layers.insert(0, connections.LAYER)
     start = extended(start, layers) if layers else start
     for _ in range(written):
         start = _after_a_produce(start)

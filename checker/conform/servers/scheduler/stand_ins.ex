@@ -50,6 +50,9 @@ defmodule Scheduler.StandIn.Erlang do
     :erlang.function_exported(target, name, arity)
   end
 
+  # A driver may choose a node's hash, and with it where the node places its data.
+  def phash2(term), do: Inside.get(:hash, &:erlang.phash2/1).(term)
+
   def node, do: Inside.here()
   def node(pid) when is_pid(pid), do: request({:node, pid})
   def node(_reference), do: Inside.here()
