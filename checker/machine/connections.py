@@ -24,7 +24,7 @@ PASSES = (actions.fail_over, actions.seal_orphans, actions.heal)
 OF_A_PASS = (actions.fence_next, actions.seal_highest, actions.relist)
 """The later steps of a coordinator's pass. They are no messages in Malachi, and cross no link."""
 TO_OWN_NODE = (actions.install, actions.retry)
-WITHIN_A_NODE = "a message within a node arrives at once"
+WITHIN_A_NODE = "only a fence and its answer can be slow within a node"
 
 type Link = tuple[str, str]
 
@@ -99,8 +99,12 @@ def link_of(message: Step) -> Link | None:
             return (here, here) if message.action in TO_OWN_NODE else None
 
 
-def is_within_a_node(message: Step) -> bool:
-    """Return whether a message stays on its node."""
+def arrives_at_once(message: Step) -> bool:
+    """Return whether a message stays on its node, and is no fence or answer to one."""
+    return _stays_on_its_node(message) and message.action not in {actions.fence, actions.seal}
+
+
+def _stays_on_its_node(message: Step) -> bool:
     link = link_of(message)
     return link is not None and link[0] == link[1]
 
@@ -115,10 +119,12 @@ def delay_of(state: InOrder, step: Step) -> Delay | None:
 
 
 def _delays(state: InOrder, step: Step) -> Iterator[Delay]:
-    if local := next(filter(is_within_a_node, state.sent), None):
+    if local := next(filter(arrives_at_once, state.sent), None):
         if local != step:
             yield Delay(WITHIN_A_NODE, local)
         return
+    if step.action is actions.lose and _stays_on_its_node(step.arguments[0]):
+        yield Delay("nothing is lost within a node", step.arguments[0])
     if link := link_of(step):
         if (first := _first_on(state, link)) and first != step:
             yield Delay("a connection keeps the order of its messages", first)
@@ -132,8 +138,10 @@ def _delays(state: InOrder, step: Step) -> Iterator[Delay]:
             yield Delay("a coordinator takes the steps of its passes one by one", first)
     here = node_of(step.frontend)
     for there in map(node_of, _brokers_called(state, step)):
-        if first := _first_on(state, (here, there)) or _first_on(state, (there, here)):
-            yield Delay("a call cannot overtake a message on its connection", first)
+        for first in filter(None, (_first_on(state, (here, there)), _first_on(state, (there, here)))):
+            # A restarted frontend is a new process, to which its own store has sent nothing.
+            if not (step.action is actions.restart and here == there and first.action is actions.seal):
+                yield Delay("a call cannot overtake a message on its connection", first)
 
 
 def _first_on(state: InOrder, link: Link) -> Step | None:
@@ -156,7 +164,9 @@ def _brokers_called(state: State, step: Step) -> Iterable[Broker]:
             # A leader may ask all replicas how far consumers can read.
             led = (it for it in active if node_of(it.replica_set[0]) == node_of(step.frontend))
             return [*(it.replica_set[0] for it in active), *_replicas(led)]
-        case "expire", _:
+        case "produce", _:
+            return [Broker(f"b{step.frontend[1:]}")]
+        case ("expire" | "lapse" | "drop" | "retain"), _:
             return _replicas(it for it in listed if it.length is not None)
         case ("consume" | "split" | "merge" | "close"), _:
             return [it.replica_set[0] for it in known]

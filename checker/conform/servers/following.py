@@ -35,6 +35,11 @@ class Following:
     """What the servers have violated after it. The machine's invariant is preferred."""
     unfinished: str = ""
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the servers have violated the same invariant as the machine."""
+        return self.violation is not None and self.violation.invariant == self.expected
+
     def confirm(self, vm: Vm, run: MachineRun) -> None:
         """Follow one run. After a counterexample, the cluster is judged as after a schedule."""
         self.expected, self.unfinished = run.invariant, run.unfinished

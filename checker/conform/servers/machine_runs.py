@@ -152,10 +152,13 @@ def _take(run: MachineRun, saved: Step, reasons: list[str]) -> bool:
 
 def _like(saved: Step, state: InOrder) -> Step | None:
     """Return a step for a state in which its message may carry other data, or may have arrived."""
-    if saved.action is actions.lose:
-        lost = _like(saved.arguments[0], state)
-        return lost and saved._replace(arguments=(lost,))
-    if saved.action not in messages_of(state) or saved in state.sent:
+    if saved in state.sent:
         return saved
+    if saved.action not in messages_of(state):
+        step = saved._replace(restarts=state.restarts[saved.frontend])  # `restart` has raised it
+        if saved.action is not actions.lose:
+            return step
+        lost = _like(saved.arguments[0], state)
+        return lost and step._replace(arguments=(lost,))
     own = (it for it in state.sent if it.frontend == saved.frontend)
     return next((it for it in own if call_text(it) == call_text(saved)), None)

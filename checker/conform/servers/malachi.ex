@@ -253,7 +253,7 @@ defmodule Scheduler.Driver do
   defp route(topic, key) do
     position = Malachi.Keyspace.position_of(key, 2 ** @keyspace_bits)
 
-    routes = if Inside.get(:hash, nil), do: BrokerServer.metadata(@broker), else: Raft.peek(@metadata)
+    routes = if Inside.get(:own_routes, false), do: BrokerServer.metadata(@broker), else: Raft.peek(@metadata)
 
     Enum.find_value(routes.ranges, {topic, 0}, fn {id, range} ->
       if range.state == :active and position >= range.key_start and position < range.key_end, do: id
@@ -324,6 +324,14 @@ defmodule Scheduler.Driver do
       other ->
         :erlang.phash2(other, 2 ** 27)
     end)
+  end
+
+  defp steer(%{"do" => "routes", "own" => own?}), do: Inside.put(:own_routes, own?)
+
+  defp steer(%{"do" => "lapse", "range" => range, "number" => number}) do
+    for {{{_, ^range}, ^number}, segment} <- BrokerServer.metadata(@broker).segments do
+      Malachi.Application.expire_segment(segment, @broker)
+    end
   end
 
   # The first half of a refresh, which asks no store where the ranges end.

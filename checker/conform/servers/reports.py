@@ -117,7 +117,7 @@ class ServersResult:
             "walks": following.agreed,
             "difference": [following.difference, *following.taken] if following.difference else [],
             "impossible": dict(following.impossible),
-            "confirmed": following.violation and following.violation.invariant,
+            "confirmed": following.is_confirmed,
             "events": outcome.events,
             "moves": dict(sorted(outcome.moves.items())),
             "excused": self.excused,
@@ -152,11 +152,11 @@ def _items(outcome: Outcome) -> Iterator[Item]:
 
 def _item_of_one_run(name: str, following: Following) -> Item:
     if violation := following.violation:
-        return Failed(violation.invariant, violation.harm, "confirmed")
+        return Failed(violation.invariant, violation.harm, "confirmed" if following.is_confirmed else "broken")
     if following.unfinished:
         return Untested(name, following.unfinished, Exit.UNFINISHED)
     if following.impossible:
-        return Untested(name, next(iter(following.impossible)), kind="impossible")
+        return Untested(name, next(iter(following.impossible)), kind="not followed" if following.taken else "impossible")
     if following.expected:
         reason = "the servers take each step, but then keep each invariant that judges them"
         return Untested(name, reason, kind="not confirmed")

@@ -17,7 +17,7 @@ from malachi_model.checker.machine.connections import (
     OF_A_PASS,
     PASSES,
     InOrder,
-    is_within_a_node,
+    arrives_at_once,
     link_of,
     node_of,
 )
@@ -29,7 +29,8 @@ from malachi_model.spec.vocabulary import SegmentId, Sequence
 
 FOLLOWED = (
     *("produce", "write", "connect", "consume", "split"),
-    *("refresh", "notice", "roll", "close", "expire", "fail_over", "seal_orphans", "heal"),
+    *("refresh", "notice", "roll", "close", "expire", "lapse"),
+    *("fail_over", "seal_orphans", "heal"),
     *("restart", "stop", "pause", "resume", "wipe", "lose"),
 )
 """The spontaneous actions that the servers can take."""
@@ -38,7 +39,7 @@ LABELS = {
     actions.fence: "seal_async",
     actions.seal: "seal_result",
 }
-"""How the label of the real message begins, for each message of the machine between nodes."""
+"""How the label of the real message begins, for each message of the machine that can wait."""
 KEY_NAMES = dict(zip((b"3", b"0"), KEYS, strict=True))
 """For each key of the machine, a real one that a split sends to the same half."""
 NEVER_MS = 1_000_000_000
@@ -47,7 +48,7 @@ TO_THE_END = 99
 
 
 class Stride(NamedTuple):
-    """A step, with the state before it, and the state once its node's own messages have arrived."""
+    """A step, with the state before it, and the state after the messages that arrive at once."""
 
     before: InOrder
     step: Step
@@ -63,7 +64,7 @@ def stride_of(state: InOrder, step: Step) -> Stride | None:
     after = actions.take(state, step)
     if not isinstance(after, InOrder):
         return None
-    local = next(filter(is_within_a_node, after.sent), None)
+    local = next(filter(arrives_at_once, after.sent), None)
     rest = local and stride_of(after, local)
     return Stride(state, step, rest.after if rest else after)
 
@@ -114,10 +115,13 @@ class Steering:
         if options.segment_max_bytes != DEFAULT_SEGMENT_MAX_BYTES:
             settings["segment_max_bytes"] = options.segment_max_bytes
         self.run = Run(vm, Setup(len(constants.brokers), settings=settings))
-        self.run.clients.redirects = 0  # in the machine, a client's next try is a step of its own
+        # In the machine, a client's next try is a step of its own.
+        self._redirects, self.run.clients.redirects = self.run.clients.redirects, 0
+        self.run.cluster.ask("slow", [LABELS[actions.fence], LABELS[actions.seal]])
         self._state = start
         for node in self.run.cluster.nodes:
             self._steer(node, "place", rankings=_rankings(start))
+            self._steer(node, "routes", own=True)
 
     def take(self, stride: Stride) -> str | None:
         """Take a step. Return a difference if the servers lack its message.
@@ -142,8 +146,10 @@ class Steering:
 
     def finish(self) -> None:
         """Let paused brokers return, and stopped ones take their nodes along. Then time goes on."""
-        state = self._state
+        state, self.run.clients.redirects = self._state, self._redirects
+        self.run.cluster.ask("slow", [])
         for broker in state.constants.brokers:
+            self._steer(node_of(broker), "routes", own=False)
             if broker in getattr(state, "paused", ()):
                 self._steer(node_of(broker), "store", up=True)
             elif broker not in state.live:
@@ -175,6 +181,10 @@ class Steering:
             case "expire", _:
                 self._steer(node, "view")
                 run.make(("sweep", node))
+            case "lapse", _:
+                self._steer(node, "view")
+                for it in stride.before.metadata.segments.keys() - stride.after.metadata.segments:
+                    self._steer(node, "lapse", range=it.range_id.seq, number=it.seq)
             case _:
                 return False
         return True

@@ -7,7 +7,11 @@ defmodule Scheduler.Network do
   of its message, such as `replica_append`. The answer to the call `seal` is `seal.reply`.
   """
 
-  defstruct links: %{}, cut: MapSet.new(), calls: %{}, serial: 0
+  defstruct links: %{}, cut: MapSet.new(), calls: %{}, serial: 0, slow: []
+
+  @doc "Whether a signal within a node waits on a link too, from the node to itself."
+  def slow?(%{slow: []}, _signal), do: false
+  def slow?(network, signal), do: elem(label(network, signal), 0) in network.slow
 
   def cut?(network, from, to), do: MapSet.member?(network.cut, {from, to})
 

@@ -103,6 +103,7 @@ defmodule Scheduler.Session do
     World.arrive(world, link, label)
   end
 
+  defp execute(["slow", labels], world, _), do: put_in(world.network.slow, labels)
   defp execute(["crash", node], world, _), do: World.crash(world, @nodes[node])
   defp execute(["freeze", node], world, _), do: World.freeze(world, @nodes[node])
   defp execute(["thaw", node], world, _), do: World.thaw(world, @nodes[node])

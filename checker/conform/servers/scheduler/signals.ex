@@ -216,7 +216,11 @@ defmodule Scheduler.Signals do
 
   # Routing
 
-  defp route(world, node, node, signal), do: accept(world, node, signal)
+  defp route(world, node, node, signal) do
+    if Network.slow?(world.network, signal),
+      do: %{world | network: Network.push(world.network, {node, node}, signal)},
+      else: accept(world, node, signal)
+  end
 
   defp route(world, from, to, signal) do
     if connected?(world, from, to) do
