@@ -73,7 +73,6 @@ GROUPS = MappingProxyType(
         },
         "Test an implementation": {
             "conform": "Test your own node or running cluster against the specification.",
-            "cluster": "Test a frontend in a simulated cluster with random faults.",
             "judge": "Check a saved run, a client history or an event log.",
         },
         "See what we found": {
@@ -108,7 +107,7 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 
 `compare` loads the checkout's own rules, and `schema` uses none.
 """
-READING_FIXES = frozenset({"check", "cluster", "conform", "findings"})
+READING_FIXES = frozenset({"check", "conform", "findings"})
 """The commands that apply the setting `fixed`, or say themselves that they do not."""
 UNAFFECTED_BY_FIXES = frozenset({"draw", "explain", "schema", "scopes", "serve", "site", "spec"})
 """The commands that give no verdict on Malachi's protocol."""

@@ -1,6 +1,5 @@
 """What the observers add to the core: see `checker/registry.py`."""
 
-COMMANDS = {"cluster": "extensions.observe.commands.cluster:cluster"}
 CONFORM_COMMANDS = {
     "demo-server": "extensions.observe.commands.live:demo_server",
     "live": "extensions.observe.commands.live:live",

@@ -28,27 +28,6 @@ from malachi_model.extensions.observe.logs.formats.log_format import KINDS
 from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.extensions.observe.logs.reading.lines import events_from_lines
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
-from malachi_model.extensions.observe.simulation.detailed import DetailedSimulation
-from malachi_model.extensions.observe.simulation.event_log import Unlogged, event_log_lines
-from malachi_model.extensions.observe.simulation.implementations import BROKERS, LocalMember
-from malachi_model.extensions.observe.simulation.run_types import (
-    CallRecord,
-    PlaneEntry,
-    SeedRun,
-    StoreStep,
-)
-from malachi_model.extensions.observe.simulation.schedule import (
-    SeedSettings,
-    Shape,
-    draw_actions,
-    schedule_of,
-)
-from malachi_model.extensions.observe.simulation.seeded_run import (
-    client_history_lines,
-    create_topics,
-    open_frontends,
-    play,
-)
 from malachi_model.reference import store
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
@@ -71,6 +50,27 @@ from malachi_model.spec.vocabulary import (
 )
 from testbed.checkouts import ROOT
 from testbed.histories.history_oracle import Line
+from testbed.simulation.detailed import DetailedSimulation
+from testbed.simulation.event_log import Unlogged, event_log_lines
+from testbed.simulation.implementations import BROKERS, LocalMember
+from testbed.simulation.run_types import (
+    CallRecord,
+    PlaneEntry,
+    SeedRun,
+    StoreStep,
+)
+from testbed.simulation.schedule import (
+    SeedSettings,
+    Shape,
+    draw_actions,
+    schedule_of,
+)
+from testbed.simulation.seeded_run import (
+    client_history_lines,
+    create_topics,
+    open_frontends,
+    play,
+)
 
 HIGH = 2**63 - 2**32
 

@@ -44,7 +44,6 @@ def folder(tmp_path, monkeypatch):
         "conform run --events helper.py",
         "conform run --events known.toml",
         "conform run --html malachi-conform.toml",
-        "cluster --history a.py python3 a.py",
     ],
 )
 def test_a_command_whose_output_is_an_input_is_refused(line, capsys):

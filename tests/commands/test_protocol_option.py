@@ -41,14 +41,13 @@ def test_only_the_repaired_protocol_has_repairs(protocol, other):
         chosen.main(["--protocol", protocol, other], standalone_mode=False)
 
 
-@pytest.mark.parametrize("command", ["compare", "cluster"])
-def test_a_command_without_the_target_says_so_in_one_line(command, capsys):
-    assert run([command, "--protocol", "target"]) == Exit.USAGE
+def test_a_command_without_the_target_says_so_in_one_line(capsys):
+    assert run(["compare", "--protocol", "target"]) == Exit.USAGE
     said = capsys.readouterr()
 
     assert said.out == ""
     assert said.err.count("\n") == 1
-    assert f"`{command}` does not take --protocol target. For the target" in said.err
+    assert "`compare` does not take --protocol target. For the target" in said.err
 
 
 @pytest.mark.slow

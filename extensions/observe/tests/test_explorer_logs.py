@@ -9,6 +9,7 @@ import json
 import sys
 from base64 import b64encode
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -18,11 +19,11 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BR
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.explorer.log_excerpts import EVENTS
 from malachi_model.extensions.observe.logs.formats.log_format import KINDS, RECOMMENDED
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
 from malachi_model.extensions.tools.commands.explore import link_to, link_to_log
 from malachi_model.extensions.tools.explorer.screens import answer, link_with_file
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError, Link, pack
 from testbed.histories.cluster_logs import departing, judged, thinned
+from testbed.simulation.event_log import event_log_lines
 
 HEADER = {"format": "malachi-events/1", "kinds": ["command", "fence"], "skew_ms": 50, "since": 0}
 S0 = [["t", 0], 0]
@@ -190,17 +191,14 @@ def test_a_log_that_cannot_be_opened_is_one_line(arguments, tmp_path, monkeypatc
 
 
 @pytest.mark.slow
-def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path, golden):
+def test_a_saved_mismatch_opens_at_the_call_that_is_not_allowed(golden):
     """D02 seals without a fence. Taking another step in place of that call removes the flag."""
-    shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
-    main(["cluster", *shape, "--out", str(tmp_path)])
-
-    screen = look(link_to(str(next(tmp_path.glob("departures/*")))))
+    screen = look(link_to(str(Path(__file__).parent / "data" / "seal-without-fence.toml")))
 
     (found,) = screen.sides[0].violations
     assert "calls fences_to_send" in screen.labels[screen.at]
     assert found.rule_id == "ROL-3"
-    golden("cluster", found.verb)
+    golden("explore", found.verb)
     assert "allowed: nothing" in found.sentence
     assert look(screen.link, at=screen.at - 1, take=("f1-refreshes",)).flags == {}
 

@@ -18,7 +18,6 @@ COMMANDS = (
     "simulate",
     "prove",
     "judge",
-    "cluster",
     "compare",
     "conform run",
     "conform live",

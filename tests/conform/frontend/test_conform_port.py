@@ -23,19 +23,6 @@ def test_the_port_passes_the_boundary_value_cases():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("level", ["L3", "L2"])
-def test_the_port_passes_in_a_cluster_where_a_vnode_cannot_be_read(level):
-    """An adapter reports the metadata of all vnodes as one, or at L2 not at all."""
-    assert run(["cluster", "--seed", "15.2141", "--", *port_command(level=level)]) == Exit.OK
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("mode", ["raft", "authoritative"])
-def test_the_port_passes_in_many_clusters(mode):
-    assert run(["cluster", "--runs", "40", "--mode", mode, "--", *port_command()]) == Exit.OK
-
-
-@pytest.mark.long
 def test_the_port_passes_the_walks_with_inputs_of_real_size_and_shape():
     assert conform_port("--only", "walk-selected-*-*") == Exit.OK
 

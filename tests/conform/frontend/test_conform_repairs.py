@@ -1,4 +1,4 @@
-"""Brokers with repairs: `conform` and `cluster` find out which, allow them, and can demand them.
+"""Brokers with repairs: `conform` finds out which, allows them, and can demand them.
 
 A repair is our fix for a known bug of Malachi, and a probe is a scenario that detects a repair. The
 level "L1" compares only replies, and "L3" also requests and state. `SERVE` runs the reference.
@@ -21,9 +21,6 @@ from malachi_model.checker.conform.transport.messages import Limits, protocol_sc
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
-from malachi_model.extensions.observe.simulation.campaign import Campaign
-from malachi_model.extensions.observe.simulation.implementations import AdapterMember, LocalMember
-from malachi_model.extensions.observe.simulation.schedule import Shape
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.adapters.conformance import SERVE
 
@@ -163,18 +160,3 @@ def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
     assert run(["conform", "run", "--repairs", "fetch-topic", *only, "--", *SERVE]) == Exit.BROKEN
     assert "REP-1: " in capsys.readouterr().out
     assert run(["conform", "run", "--repaired", "--reference", *only]) == Exit.OK
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("has", "demanded", "rule_ids"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
-)
-def test_a_cluster_demands_its_repairs_of_an_adapter(has, demanded, rule_ids):
-    """An adapter plays two of three frontends in one random run, and fails if it lacks a repair."""
-    remote = AdapterMember(with_repairs(*has), demanded)
-    members = [remote, remote, LocalMember(repairs=demanded)]
-    campaign = Campaign(members, Shape(actions=30, repairs=demanded))
-
-    assert len(list(campaign.play_seeds("1", 1))) == 1
-    assert [rule_id for _, rule_id in campaign.mismatches] == rule_ids
-    assert not campaign.bugs

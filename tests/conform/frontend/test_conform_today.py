@@ -27,7 +27,6 @@ from malachi_model.reference.releases import NEWEST, OLDEST
 from malachi_model.reference.repair_table import DROPPING, REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.spec.replies import Refusal
-from tests.support.adapters.conformance import SERVE
 
 pytestmark = pytest.mark.slow
 
@@ -414,16 +413,6 @@ def test_the_printed_command_repeats_the_protocol(conform):
 @pytest.mark.long
 def test_workers_follow_the_protocol_and_the_fixes(conform):
     assert conform(None, "-j2", fixed=FIX_ORDER[2].fixed)[0] == Exit.OK
-
-
-@pytest.mark.long
-def test_a_cluster_says_that_it_ignores_the_settings(tmp_path, capsys):
-    config = tmp_path / "malachi-conform.toml"
-    config.write_text(f'program = {SERVE}\nprotocol = "today"\nfixed = ["stale-head"]')
-
-    run(["cluster", f"--config={config}", "--frontends=adapter,reference", "--runs=1"])
-
-    assert re.search("Not tested.*protocol.*`fixed`", capsys.readouterr().out)
 
 
 def test_an_unknown_protocol_is_refused(conform):

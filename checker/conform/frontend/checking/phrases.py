@@ -1,4 +1,4 @@
-"""Formats values, calls and steps briefly for the reports of `conform run` and `cluster`.
+"""Formats values, calls and steps briefly for the reports of `conform run`.
 
 `t/r0` is a range, and `t/r0/s1` one of its segments.
 """

@@ -24,8 +24,8 @@ from extensions.observe.tests.logs.test_judge_logs import (
 )
 from malachi_model.extensions.observe.logs.checks import delivery, segments
 from malachi_model.extensions.observe.logs.formats.log_format import FORMAT, KINDS
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
 from testbed.histories.cluster_logs import judged, run_of
+from testbed.simulation.event_log import event_log_lines
 
 ROOT, CHILD = S0[0], ["t", 1]
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))

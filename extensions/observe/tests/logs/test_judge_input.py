@@ -31,8 +31,8 @@ from malachi_model.extensions.observe.logs.formats.log_format import FORMAT, ran
 from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.extensions.observe.logs.reading.lines import LogFile, Numbering
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
 from testbed.histories.cluster_logs import judged, numbered, run_of, stored, thinned
+from testbed.simulation.event_log import event_log_lines
 
 
 def text_of(lines):

@@ -37,8 +37,6 @@ from malachi_model.extensions.observe.logs.formats.log_format import (
 from malachi_model.extensions.observe.logs.log_checker import EventLogChecker
 from malachi_model.extensions.observe.logs.reading.lines import events_from_lines
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
-from malachi_model.extensions.observe.simulation.run_types import CallRecord
 from malachi_model.reference.frontend import Frontend
 from testbed.histories.cluster_logs import (
     HIGH,
@@ -49,6 +47,8 @@ from testbed.histories.cluster_logs import (
     stored,
     thinned,
 )
+from testbed.simulation.event_log import event_log_lines
+from testbed.simulation.run_types import CallRecord
 from tests.support.adapters.production_broker import careful
 
 S0, S1 = [["t", 0], 0], [["t", 0], 1]

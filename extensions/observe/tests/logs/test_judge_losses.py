@@ -37,7 +37,6 @@ from malachi_model.extensions.observe.logs.formats.log_format import FORMAT, KIN
 from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.extensions.observe.logs.reading.lines import events_from_lines
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines, with_hashes
 from malachi_model.reference.hashing import position_of
 from testbed.histories.cluster_logs import (
     first_alarming_cut,
@@ -48,6 +47,7 @@ from testbed.histories.cluster_logs import (
     stored,
     thinned,
 )
+from testbed.simulation.event_log import event_log_lines, with_hashes
 
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))
 """The offsets 0 and 1 are stored in segment S0 and acknowledged."""

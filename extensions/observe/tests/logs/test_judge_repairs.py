@@ -18,12 +18,12 @@ from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
-from malachi_model.extensions.observe.simulation.implementations import LocalMember
-from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.extensions.observe.simulation.seeded_run import play
 from malachi_model.reference.repair_table import REPAIRS
 from testbed.histories.cluster_logs import judged, thinned
+from testbed.simulation.event_log import event_log_lines
+from testbed.simulation.implementations import LocalMember
+from testbed.simulation.schedule import Shape, schedule_of
+from testbed.simulation.seeded_run import play
 from tests.support.outputs.schemas import validator
 
 ALL = tuple(REPAIRS)
@@ -46,7 +46,7 @@ def saved(path, lines):
 def test_the_log_of_a_repaired_cluster_names_its_repairs_and_passes(tmp_path):
     path = tmp_path / "e.jsonl"
     seed = next(n for n in range(9) if judged(log_with(ALL, n, Shape().actions)).exit() == Exit.OK)
-    assert run(["cluster", "--repaired", "--seed", str(seed), "--events", str(path)]) == 0
+    saved(path, log_with(ALL, seed, Shape().actions))
     header, *events = map(json.loads, path.read_text().splitlines())
 
     assert header.pop("repairs") == list(ALL)

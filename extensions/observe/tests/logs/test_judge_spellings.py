@@ -18,9 +18,9 @@ from malachi_model.extensions.observe.inputs.json_documents import one_object_pe
 from malachi_model.extensions.observe.logs.formats.log_format import FORMAT
 from malachi_model.extensions.observe.logs.formats.times import parse_time, to_milliseconds
 from malachi_model.extensions.observe.logs.reading.patterns import compile_pattern
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
-from malachi_model.extensions.observe.simulation.implementations import BROKERS
 from testbed.histories.cluster_logs import judged, run_of
+from testbed.simulation.event_log import event_log_lines
+from testbed.simulation.implementations import BROKERS
 
 __all__ = ["judge"]
 

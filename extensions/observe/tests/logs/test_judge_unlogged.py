@@ -19,8 +19,8 @@ from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.calls.continuity import SETS
 from malachi_model.extensions.observe.logs.formats.log_format import KINDS, RECOMMENDED
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
 from testbed.histories.cluster_logs import judged, run_of, stored, thinned
+from testbed.simulation.event_log import event_log_lines
 
 OPEN = RANGE | {"counter": 5, "sequence": 1, "head": [0, 0, 9, ["b"]], "roll": [0, 0, "b", 7]}
 """A range whose active segment is being rolled.

@@ -1,16 +1,21 @@
 """The Elixir broker in a cluster beside the reference, while the recorder that ships logs it."""
 
 import json
-from contextlib import redirect_stdout
+from contextlib import closing, redirect_stdout
 from io import StringIO
 
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
 from testbed.elixir import ADAPTER, ELIXIRC, compiled
 from testbed.histories.cluster_logs import judged
+from testbed.simulation.implementations import AdapterMember, LocalMember
+from testbed.simulation.schedule import Shape, schedule_of
+from testbed.simulation.seeded_run import play
 from tests.conform.adapters.test_conform_elixir import BROKER, TODAY
 
 pytestmark = [
@@ -40,7 +45,7 @@ def printed(*arguments):
     ids=["document", "today"],
 )
 def played(request, tmp_path_factory):
-    """The folder with the recorder's logs, and what `cluster` ended with, for each signature."""
+    """The folder with the recorder's logs, and the simulated runs, for each signature."""
     folder = tmp_path_factory.mktemp("recorded")
     (folder / "recorder.ex").write_text(printed("judge", "--recorder")[1], "utf-8")
     sources = [each for each in BROKER.glob("*.ex") if each.name != TODAY.name]
@@ -51,11 +56,11 @@ def played(request, tmp_path_factory):
         assert adapter.count(before) == 1
         adapter = adapter.replace(before, after)
     (folder / "adapter.exs").write_text(adapter, "utf-8")
-    config = folder / "malachi-conform.toml"
-    program = json.dumps(["elixir", "--erl", "-noinput", "-pa", "ebin", "adapter.exs"])
-    config.write_text(f"program = {program}\nstart_ms = 120000\nturn_ms = 60000\n", "utf-8")
-    frontends = ("--frontends", "adapter,adapter,adapter,reference")
-    return folder, *printed("cluster", "--config", str(config), *frontends, "--runs", "3")
+    command = ["elixir", "--erl", "-noinput", "-pa", folder / "ebin", folder / "adapter.exs"]
+    limits = Limits(start_ms=120_000, turn_ms=60_000)
+    with closing(Bench(lambda: start_over_pipes([*map(str, command)], limits), limits)) as bench:
+        members = [*[AdapterMember(bench)] * 3, LocalMember()]
+        return folder, [play(schedule_of(seed, Shape(frontends=4)), members) for seed in "123"]
 
 
 def lines_of(path):
@@ -63,11 +68,8 @@ def lines_of(path):
 
 
 def test_three_frontends_in_elixir_keep_the_protocol_beside_the_reference(played):
-    _, code, said = played
-
-    assert code == Exit.OK, said
-    assert said.count("Malachi.Broker in Elixir") == 3
-    assert "\nPASS: every call follows the specification" in said
+    assert [(each.mismatch, each.unjudged) for each in played[1]] == [(None, set())] * 3
+    assert all(each.judged["acknowledged"] for each in played[1])
 
 
 def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):

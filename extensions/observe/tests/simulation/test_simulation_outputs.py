@@ -1,14 +1,10 @@
-"""The event logs and histories of correct runs agree with what `cluster` itself has found."""
+"""The event logs and histories of correct runs agree with what the simulator itself has found."""
 
 from itertools import islice, pairwise
 
 import pytest
 
 from malachi_model.checker.support.exits import Exit
-from malachi_model.extensions.observe.commands.cluster import parse_names
-from malachi_model.extensions.observe.simulation.event_log import event_log_lines
-from malachi_model.extensions.observe.simulation.run_types import StoreStep
-from malachi_model.extensions.observe.simulation.schedule import FAULTS
 from testbed.histories.cluster_logs import (
     anomalies_in,
     endless_log,
@@ -16,13 +12,16 @@ from testbed.histories.cluster_logs import (
     judged,
     run_of,
 )
+from testbed.simulation.event_log import event_log_lines
+from testbed.simulation.run_types import StoreStep
+from testbed.simulation.schedule import FAULTS
 
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
 def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
-    """Some losses of expired records break no invariant: see extensions/observe/docs/cluster.md."""
+    """Some losses of expired records break no invariant, if a range has lost all its segments."""
     runs = [run_of(seed, faults=faults) for seed in range(40)]
 
     anomalous = [run for run in runs if anomalies_in(run)]
@@ -61,7 +60,3 @@ def test_a_copy_that_healing_replaces_is_logged_as_dropped():
 @pytest.mark.slow
 def test_the_endless_log_of_the_benchmarks_has_no_impossible_event():
     assert judged(islice(endless_log(20), 900)).impossible == []
-
-
-def test_spaces_in_a_list_of_faults_are_ignored():
-    assert parse_names("fault", "a, none , b", ["a", "b", "c"]) == ("a", "b")

@@ -3,9 +3,9 @@
 import pytest
 
 from extensions.observe.tests.support.unseen_brokers import FAULTY_BROKERS
-from malachi_model.extensions.observe.simulation.implementations import Crashed, LocalMember
-from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.extensions.observe.simulation.seeded_run import play
+from testbed.simulation.implementations import Crashed, LocalMember
+from testbed.simulation.schedule import Shape, schedule_of
+from testbed.simulation.seeded_run import play
 
 
 @pytest.mark.slow_except(every=4)

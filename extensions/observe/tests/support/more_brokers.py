@@ -1,7 +1,7 @@
 """Further defective brokers, beside those that ship.
 
-The fifteen are model-written, after `cluster` and `judge` were finished and without reading their
-code: a held-out set. Do not tune them to what is found.
+The fifteen are model-written, after `judge` and its simulator were finished, without reading
+their code: a held-out set. Do not tune them to what is found.
 
 Each mistake wraps one call of Malachi's frontend. It gets the correct `call`, the frontend's state,
 the arguments by name, and the `effects` through which it reaches the control plane and the stores.

@@ -127,7 +127,7 @@ class MenuEntry(NamedTuple):
 
 
 class SavedFailure(NamedTuple):
-    """What went wrong in the run that `cluster` or `conform run` saved as a case."""
+    """What went wrong in the run of a frontend that was saved as a case."""
 
     step: int
     text: str

@@ -26,10 +26,6 @@ from malachi_model.checker.search.chosen_invariants import (
     judged_by,
 )
 from malachi_model.checker.search.explore import search
-from malachi_model.extensions.observe.simulation import simulator
-from malachi_model.extensions.observe.simulation.implementations import LocalMember
-from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.extensions.observe.simulation.seeded_run import create_topics, open_frontends
 from malachi_model.reference import vnodes
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log
@@ -39,6 +35,10 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import Eof, Records, Refusal
+from testbed.simulation import simulator
+from testbed.simulation.implementations import LocalMember
+from testbed.simulation.schedule import Shape, schedule_of
+from testbed.simulation.seeded_run import create_topics, open_frontends
 
 OWNERS = {each.rule_id: each.name for each in REPAIRS.values()}
 WRITTEN = ("f1 produces p0", "f2 refreshes")

@@ -1,4 +1,4 @@
-"""Which invariants `check`, `judge` and `cluster` leave out, and why.
+"""Which invariants `check`, `judge` and the simulator leave out, and why.
 
 A new invariant that one of them cannot judge fails here until it is listed.
 
@@ -20,17 +20,17 @@ from malachi_model.checker.model.malachi.invariants.bindings import all_invarian
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
-from malachi_model.extensions.observe.simulation.implementations import LocalMember
-from malachi_model.extensions.observe.simulation.monitor import violations_in
-from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.extensions.observe.simulation.seeded_run import (
+from malachi_model.spec.premises import is_tempting
+from malachi_model.spec.values import replace
+from testbed.simulation.implementations import LocalMember
+from testbed.simulation.monitor import violations_in
+from testbed.simulation.schedule import Shape, schedule_of
+from testbed.simulation.seeded_run import (
     create_topics,
     open_frontends,
     play,
 )
-from malachi_model.extensions.observe.simulation.simulator import Simulation
-from malachi_model.spec.premises import is_tempting
-from malachi_model.spec.values import replace
+from testbed.simulation.simulator import Simulation
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
 """The events that occur in some scopes of `check`, but never in the simulated cluster."""
@@ -117,7 +117,7 @@ def test_check_judges_each_false_invariant_with_its_counterexample():
 
 
 def why_not_in_cluster(name: str) -> str | None:
-    """Return why `cluster` does not check an invariant, or None if it does."""
+    """Return why the simulator does not check an invariant, or None if it does."""
     invariant = all_invariants()[name]
     if name in harm.INVARIANTS or name in OF_REPAIRS:
         return None

@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from enum import IntEnum
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.calls import Arguments
@@ -11,9 +10,7 @@ from malachi_model.checker.model.malachi.calls.environment import Backend, Effec
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch
-from malachi_model.extensions.observe.simulation.schedule import Action, Schedule
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -21,6 +18,7 @@ from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Broker, Record, SegmentId, VnodeId
+from testbed.simulation.schedule import Action, Schedule
 
 
 class PlaneSnapshot(NamedTuple):
@@ -105,15 +103,6 @@ class RunMismatch(NamedTuple):
     mismatch: Mismatch
 
 
-class Familiarity(IntEnum):
-    """How well we know the cause of a harm."""
-
-    NEW = 0
-    UNLISTED = 1
-    """No triggered bug causes it, but all our fixes together remove it."""
-    KNOWN = 2
-
-
 class ClientHarm(NamedTuple):
     """A violation of a guarantee to clients."""
 
@@ -123,22 +112,10 @@ class ClientHarm(NamedTuple):
     invariant: str = ""
     """The name of the broken invariant.
 
-    It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
+    It is empty if the harm is a crash.
     """
     holes: tuple[str, ...] = ()
-    """The known bugs of the protocol that cause this harm, or `UNLISTED`. See `name_causes`."""
-
-    @property
-    def familiarity(self) -> Familiarity:
-        """How well we know the harm's cause."""
-        if UNLISTED in self.holes:
-            return Familiarity.UNLISTED
-        return Familiarity.KNOWN if self.holes else Familiarity.NEW
-
-    def is_like(self, other: ClientHarm) -> bool:
-        """Return whether two harms violate one invariant, and share a cause or both have none."""
-        shares_a_cause = self.holes == other.holes or not set(self.holes).isdisjoint(other.holes)
-        return self.invariant == other.invariant and shares_a_cause
+    """The known bugs of the protocol that cause this harm."""
 
 
 class ClientFacts(NamedTuple):
@@ -146,22 +123,8 @@ class ClientFacts(NamedTuple):
 
     facts: Sequence[Fact]
     time: int
-    action: int
-    """The seed of the scheduled action that caused these facts; 0 if there is none."""
-    steps: int
-    """The number of steps that the run had when these facts were reported."""
     is_final: bool
     """Whether these facts come from the end of the run, after all faults and writes."""
-
-
-class RequestOutcome(NamedTuple):
-    """The outcome of a client request, and the time at which it ended."""
-
-    time: int
-    request: str
-    outcome: str
-    rank: tuple[float, ...]
-    """A sort key for the outcomes of one request: higher is better."""
 
 
 @dataclass(slots=True)
@@ -177,8 +140,6 @@ class SeedRun:
     """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
     events: list[Happened] = field(default_factory=list)
     """The run's events, in the form in which the invariants are checked on them."""
-    events_until_mismatch: int = 0
-    """The number of events up to and including the one with the mismatch."""
     steps_until_move: int | None = None
     """The number of steps before a new vnode joined the ring, if one did."""
     triggered: dict[int, set[str]] = field(default_factory=dict)
@@ -195,16 +156,12 @@ class SeedRun:
     """The violations other than `isolated`, in order. The first may be the cause of the others."""
     isolated: list[ClientHarm] = field(default_factory=list)
     """The violations that are explained by known bugs which break no other invariant."""
-    unfamiliar: list[ClientHarm] = field(default_factory=list)
-    """The least familiar violation of the run, unless known bugs cause them all."""
     violations: dict[Violation, frozenset[str]] = field(default_factory=dict)
     """All violations of guarantees, each with the bugs that had touched its topic when it came."""
     sightings: dict[Violation, tuple[Answer, str]] = field(default_factory=dict)
     """For each of those, the first answer that shows it, and that answer's step in words."""
     lines: dict[Action, str] = field(default_factory=dict)
     """The script line of each action that could begin."""
-    known: set[tuple[str, str]] = field(default_factory=set)
-    """The known failures that this run showed, each as its call and the field that differs."""
     unjudged: set[str] = field(default_factory=set)
     """Messages about the parts of the run that could not be played or judged."""
     calls: int = 0
@@ -214,4 +171,4 @@ class SeedRun:
     @property
     def reported(self) -> dict[str, ClientHarm]:
         """The violations to report, by kind. Most of `harm` only follows from its first."""
-        return {each.kind: each for each in (*self.isolated, *self.harm[:1], *self.unfamiliar)}
+        return {each.kind: each for each in (*self.isolated, *self.harm[:1])}

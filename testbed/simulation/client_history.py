@@ -1,8 +1,7 @@
-"""Builds the client history of a simulated run, and records the outcome of each request.
+"""Builds the client history of a simulated run.
 
 The simulation reports *facts*, such as "these records were acknowledged". They become the lines
-that real clients would have recorded. The outcomes serve to compare two runs of one schedule, for
-example to find a write that fails with the user's frontend and succeeds with the reference.
+that real clients would have recorded.
 """
 
 from collections.abc import Iterable
@@ -10,14 +9,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.state import range_named
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.support.wording import counted, id_text
 from malachi_model.extensions.observe.histories.native import cursor_json
-from malachi_model.extensions.observe.simulation.run_types import Note, RequestOutcome, SeedRun
 from malachi_model.spec.vocabulary import Page, Record, TopicName
+from testbed.simulation.run_types import SeedRun
 
 
 @dataclass(slots=True)
@@ -43,31 +40,20 @@ def records_json(records: Iterable[Record]) -> list[dict[str, str | None]]:
 
 
 class Clients:
-    """Builds a run's client history, and the outcome of each client request."""
+    """Builds a run's client history."""
 
     def __init__(self, run: SeedRun) -> None:
         self.history: list[dict[str, Any]] = []
         """The events of the client history, in the format malachi-history/1."""
         self.events_until_deletion: int | None = None
         """The length of `history` when a topic was first deleted, if one was."""
-        self.served: dict[tuple[int, str], RequestOutcome] = {}
-        """The outcome of each client request.
-
-        The key is the seed of the scheduled action that made the request, and the request's
-        description.
-        """
-        self.notes: dict[int, list[Note]] = {}
-        """Lines for the printed run that say how each produce ended.
-
-        The key is the index of the step before which a line is printed.
-        """
         self._producing: dict[bytes, PendingProduce] = {}
         self._frontend = ""
         for each in run.seen:
-            happened, self._time, self._action, self._steps, self._is_final = each
+            happened, self._time, self._is_final = each
             self._add_facts(happened)
 
-    def _add_facts(self, happened: Iterable[Fact]) -> None:  # noqa: C901 - a case for each fact
+    def _add_facts(self, happened: Iterable[Fact]) -> None:
         """Add the facts of one step to the history."""
         for fact in happened:
             match fact:
@@ -85,12 +71,6 @@ class Clients:
                 case facts.Consuming():
                     for got in fact.ranges:
                         self._add_consume(fact, got)
-                case facts.Fetched(range_id, offset, records):
-                    what = f"the read of {id_text(range_id)} at offset {offset}"
-                    self._log_outcome(what, f"has {records_text(records)}", len(records))
-                case facts.Responded(what, error):
-                    outcome = f"fails with {error}" if error else "succeeds"
-                    self._log_outcome("the request" if what == "it" else what, outcome, not error)
                 case facts.Set() | facts.Shown():
                     self._add_positions(fact)
                 case facts.TopicDeleted() if self.events_until_deletion is None:
@@ -109,15 +89,6 @@ class Clients:
         """Add the response (`ok`, `fail` or `lost`) to request `number` to the history."""
         self.history.append({outcome: number, "time": self._time, **fields})
 
-    def _log_outcome(self, request: str, outcome: str, *rank: float) -> None:
-        """Record the outcome of a scheduled action's request, so that two runs can be compared.
-
-        A higher `rank` means a better outcome. Requests outside the schedule are skipped.
-        """
-        if self._action:
-            request = f"{request} at {self._frontend}"
-            self.served[self._action, request] = RequestOutcome(self._time, request, outcome, rank)
-
     def _add_produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
         """Add the start of a produce to the history, and return the request's number."""
         return self._add_request(client, "produce", topic, records=records_json(records))
@@ -131,11 +102,6 @@ class Clients:
             request.is_ok = request.is_ok and is_ok
             if not request.left:
                 self._add_response(request.number, "ok" if request.is_ok else "lost")
-                what = f"the write of {records_text(request.records)}"
-                outcome = "is acknowledged" if request.is_ok else "fails"
-                note = Note(self._time, f"{what} at {self._frontend} {outcome}")
-                self.notes.setdefault(self._steps, []).append(note)
-                self._log_outcome(what, outcome, request.is_ok)
 
     def _add_consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
         """Record a consumer's read of a range. Only reads that report skips enter the history."""
@@ -158,16 +124,6 @@ class Clients:
             read = records_json(page.records)
             position = cursor_json(cursor)
             self._add_response(number, "ok", records=read, cursor=position, skipped=skipped)
-        records = [each for page in got.pages for each in page.records]
-        skips = sum(len(page.skips) for page in got.pages)
-        request = (
-            f"the read of {stream} from {cursor_json(got.asked)} by {fact.consumer or 'somebody'}"
-        )
-        outcome = f"has {records_text(records)} and {counted(skips, 'skip')}"
-        # An error hides nothing, so it is better than an empty page only if records are owed.
-        self._log_outcome(
-            request, "fails" if got.error else outcome, len(records), skips, not got.error
-        )
 
     def _add_positions(self, fact: facts.Set | facts.Shown) -> None:
         """Add a group's commits, or its lookups of a position, to the history."""
@@ -186,7 +142,3 @@ class Clients:
                 continue
             request = self._add_request(group, "committed", topic, **about)
             self._add_response(request, "ok", cursor=cursor_json(value))
-            rank = value if isinstance(value, tuple) else ()
-            self._log_outcome(
-                f"the position of {group} in {stream}", f"is {cursor_json(value)}", 0, *rank
-            )

@@ -14,17 +14,16 @@ from malachi_model.checker.model.malachi.cluster.state import BITS
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.extensions.observe.histories import native
-from malachi_model.extensions.observe.simulation.client_history import Clients
-from malachi_model.extensions.observe.simulation.coverage import ReferenceCoverage
-from malachi_model.extensions.observe.simulation.detailed import DetailedSimulation
-from malachi_model.extensions.observe.simulation.frontend_calls import AbortedError
-from malachi_model.extensions.observe.simulation.implementations import BROKERS, Member
-from malachi_model.extensions.observe.simulation.run_types import SeedRun
-from malachi_model.extensions.observe.simulation.schedule import Action, Schedule
-from malachi_model.extensions.observe.simulation.simulator import Simulation
 from malachi_model.spec.commands import CreateTopic, RegisterSegment
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Number
+from testbed.simulation.client_history import Clients
+from testbed.simulation.detailed import DetailedSimulation
+from testbed.simulation.frontend_calls import AbortedError
+from testbed.simulation.implementations import BROKERS, Member
+from testbed.simulation.run_types import SeedRun
+from testbed.simulation.schedule import Action, Schedule
+from testbed.simulation.simulator import Simulation
 
 CALM = "the faults end"
 PAGES = " in pages of 16"
@@ -33,7 +32,6 @@ PAGES = " in pages of 16"
 def play(
     schedule: Schedule,
     members: Sequence[Member],
-    coverage: ReferenceCoverage | None = None,
     *,
     until_mismatch: bool = False,
     needs_steps: bool = True,
@@ -44,7 +42,7 @@ def play(
     reference alone records no steps, which is faster.
     """
     is_detailed = needs_steps or any(each.own for each in members)
-    cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
+    cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members)
     play_actions(cluster, until_mismatch=until_mismatch)
     return cluster.run
 
@@ -60,7 +58,7 @@ def play_actions(cluster: Simulation, *, until_mismatch: bool = False) -> None:
 def _failed_run(seed: str, begun: Sequence[Action]) -> FailedRun:
     """Return the run that leads to a rule's error: the actions that had begun by then."""
     actions = (f"at {each.at} ms, the action {each.name} begins" for each in begun)
-    return FailedRun(f"`cluster --seed {seed}`", (*actions, "the cluster goes on"))
+    return FailedRun(f"the simulated run {seed}", (*actions, "the cluster goes on"))
 
 
 def _play_actions(cluster: Simulation, begun: list[Action], *, until_mismatch: bool) -> None:

@@ -20,10 +20,9 @@ from malachi_model.checker.conform.frontend.checking.variants import (
 )
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
-from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.conform.transport.channel import ChannelError, InProcess
-from malachi_model.checker.conform.transport.messages import Capabilities, Limits, Message
+from malachi_model.checker.conform.transport.channel import ChannelError
+from malachi_model.checker.conform.transport.messages import Capabilities, Message
 from malachi_model.checker.conform.transport.reported_state import BLANK, PARTS, State
 from malachi_model.checker.model.common.terms import MalformedError, Term, field
 from malachi_model.checker.model.malachi.calls import environment
@@ -97,9 +96,6 @@ class Member(Protocol):
         If an argument is a view, `log` may hold the commands that build that view.
         """
 
-    def bench(self) -> Bench:
-        """Return a `Bench`, which plays conformance scenarios against this implementation."""
-
 
 class LocalMember:
     """An implementation in this process: the reference, or a copy of it with one defect."""
@@ -138,12 +134,6 @@ class LocalMember:
             reply = Crashed(f"{type(error).__name__}: {error}")
         return CallOutput(reply, front)
 
-    def bench(self) -> Bench:
-        """Return a `Bench`, which plays conformance scenarios against these functions."""
-        operations = OPERATIONS if self._faulty is None else self._faulty.operations()
-        adapter = reference_adapter(operations, repairs=self._repair_names)
-        return Bench(lambda: InProcess(adapter), Limits())
-
 
 class AdapterMember:
     """An implementation that is reached through an adapter, as in the conformance tests.
@@ -174,10 +164,6 @@ class AdapterMember:
     def begin(self) -> None:
         """Reset the implementation for a new run."""
         self._exchange(messages.reset_message(0), {"ready"})
-
-    def bench(self) -> Bench:
-        """Return the `Bench` that plays conformance scenarios against the adapter."""
-        return self._bench
 
     def call(
         self,

@@ -22,20 +22,20 @@ from malachi_model.extensions.observe.logs.calls.effects import POLICY
 from malachi_model.extensions.observe.logs.calls.stamped import PRODUCES, policies_named
 from malachi_model.extensions.observe.logs.formats import stamps
 from malachi_model.extensions.observe.logs.formats.log_format import FORMAT, KINDS, Line
-from malachi_model.extensions.observe.simulation import run_types
-from malachi_model.extensions.observe.simulation.frontend_calls import encode_reply
-from malachi_model.extensions.observe.simulation.run_types import (
-    CallRecord,
-    PlaneEntry,
-    SeedRun,
-    Step,
-)
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import InsufficientDomains, Refusal
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
+from testbed.simulation import run_types
+from testbed.simulation.frontend_calls import encode_reply
+from testbed.simulation.run_types import (
+    CallRecord,
+    PlaneEntry,
+    SeedRun,
+    Step,
+)
 
 
 class Unlogged:

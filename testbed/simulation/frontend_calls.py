@@ -35,14 +35,6 @@ from malachi_model.extensions.observe.logs.calls.logged_calls import (
     Mismatch,
     reply_json,
 )
-from malachi_model.extensions.observe.simulation import run_types
-from malachi_model.extensions.observe.simulation.implementations import CallOutput, Crashed, Member
-from malachi_model.extensions.observe.simulation.known_failures import CRASH, known_failure_key
-from malachi_model.extensions.observe.simulation.run_types import (
-    CallRecord,
-    Exchanged,
-    PlaneSnapshot,
-)
 from malachi_model.reference import commanding, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -50,6 +42,13 @@ from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
+from testbed.simulation import run_types
+from testbed.simulation.implementations import CallOutput, Crashed, Member
+from testbed.simulation.run_types import (
+    CallRecord,
+    Exchanged,
+    PlaneSnapshot,
+)
 
 STATES = 256
 """The most candidate states that are tracked for a frontend that does not report its state."""
@@ -137,13 +136,7 @@ class SimulatedFrontend:
         run.calls += 1
         allowed_before = self.allowed
         if mismatch := self._judge(run, record, output, effects.authorities):
-            known = run.schedule.shape.known
-            key = (op, CRASH) if is_crashed else known_failure_key(op, mismatch, known)
-            if key in known:
-                run.known.add(key)
-                self._resume_judging(run, op, allowed_before, output)
-            else:
-                run.mismatch = run_types.RunMismatch(step_index, self.name, op, mismatch)
+            run.mismatch = run_types.RunMismatch(step_index, self.name, op, mismatch)
         elif member.own and allowed_before and self.allowed:
             self.planned = planned_ranges(
                 op, args, allowed_before[0], self.allowed[0], self.planned
@@ -186,25 +179,6 @@ class SimulatedFrontend:
             self.shown = self.given = after
             self.allowed = [after] if self.allowed else []
         return after, reply
-
-    def _resume_judging(
-        self, run: run_types.SeedRun, op: str, before: list[Frontend], output: CallOutput
-    ) -> None:
-        """Let judging go on after a known failure, or note in the run why it cannot."""
-        if CALLS[op].is_query or isinstance(output.reply, Crashed):
-            self.allowed = before
-        elif output.front is not None and self.member.is_local:
-            self.allowed = [output.front]
-        elif output.front is not None and before:
-            # An adapter does not report which of its new offset counters are guesses.
-            shown = frontend_in_state(before[0], state_of(output.front))
-            new_counters = {*shown.offsets} - {*before[0].offsets}
-            variants = logged_calls.variants_with_guesses(shown, new_counters)
-            self.allowed = [replace(one, guessed=one.guessed | shown.guessed) for one in variants]
-        else:
-            run.unjudged.add(
-                f"{self.name} does not show its state, so a known failure ends its run"
-            )
 
     def _record_crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""

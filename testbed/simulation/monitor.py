@@ -8,9 +8,9 @@ from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.steps.events import ABORTED
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
-from malachi_model.extensions.observe.simulation.implementations import Member
-from malachi_model.extensions.observe.simulation.run_types import ClientHarm, SeedRun
 from malachi_model.spec.premises import clause_cited, in_words
+from testbed.simulation.implementations import Member
+from testbed.simulation.run_types import ClientHarm, SeedRun
 
 
 def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:

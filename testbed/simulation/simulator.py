@@ -11,7 +11,7 @@ checked on them after each step.
 import heapq
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import count
 from typing import NamedTuple
@@ -53,10 +53,6 @@ from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.player import ObservedCluster
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
-from malachi_model.extensions.observe.simulation.coverage import ReferenceCoverage
-from malachi_model.extensions.observe.simulation.implementations import BROKERS, Member
-from malachi_model.extensions.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
-from malachi_model.extensions.observe.simulation.schedule import Action, Schedule, Shape
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.variants import add_repairs
@@ -68,6 +64,9 @@ from malachi_model.spec.replies import Ok
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
+from testbed.simulation.implementations import BROKERS, Member
+from testbed.simulation.run_types import ClientFacts, ClientHarm, SeedRun
+from testbed.simulation.schedule import Action, Schedule, Shape
 
 WINDOW = Millis(60)
 """How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
@@ -187,12 +186,10 @@ class Simulation(ObservedCluster, Traced):
         self,
         schedule: Schedule,
         members: Sequence[Member],
-        coverage: ReferenceCoverage | None = None,
-        fixes: Collection[str] = (),
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        super().__init__(setup, add_repairs(rules_of(schedule.shape), fixes))
+        super().__init__(setup, rules_of(schedule.shape))
         if any(each.own for each in members):  # it may keep a repair with another state
             self.monitors = Monitors(frozenset())
         self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
@@ -203,7 +200,7 @@ class Simulation(ObservedCluster, Traced):
         self._action: Action | None = None
         self._request = ""
         """The line of the act that the current step belongs to."""
-        self._dice, self._coverage = Dice(0), coverage
+        self._dice = Dice(0)
         """The dice of the action that the current step belongs to."""
         self._queue: list[QueueEntry] = []
         self._numbers = count()
@@ -318,7 +315,7 @@ class Simulation(ObservedCluster, Traced):
             self._set_timers()
         if bugs := {each.name for each in self.facts if type(each) is BugTriggered}:
             self.run.triggered |= dict.fromkeys(range(first_event, len(self.events)), bugs)
-        self.judge(task.words, action.seed if action else 0, is_wrong=task.is_wrong)
+        self.judge(task.words, is_wrong=task.is_wrong)
 
     def _record_migrations(self, before: View) -> None:
         """Record the end of the migration of each topic that a new vnode has taken over."""
@@ -405,14 +402,8 @@ class Simulation(ObservedCluster, Traced):
     def make_call(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
-        """Make a call on the current frontend, measuring the reference's coverage if enabled."""
-        if self._coverage is None:
-            return self.answer(call, front, args, functions)
-        self._coverage.begin_call()
-        try:
-            return self.answer(call, front, args, functions)
-        finally:
-            self._coverage.end_call(self.name, is_query=call.is_query)
+        """Make a call on the current frontend."""
+        return self.answer(call, front, args, functions)
 
     def answer(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
@@ -427,14 +418,12 @@ class Simulation(ObservedCluster, Traced):
     def end_step(self) -> None:
         """Do nothing; `DetailedSimulation` records the changes of the finished step here."""
 
-    def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
+    def judge(self, words: str, *, is_wrong: bool = False) -> None:
         """Check the queued facts for broken guarantees and repairs. `words` describes the step."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # the first fact only says which frontend acts
             return
-        self.run.seen.append(
-            ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
-        )
+        self.run.seen.append(ClientFacts(facts, self.time, self.is_final))
         observer = self.observe(facts, is_wrong=is_wrong)
         answers = observer.answers
         step = ": ".join(filter(None, (words, "; ".join(observer.phrases))))

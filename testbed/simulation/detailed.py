@@ -19,20 +19,6 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Happening,
     Replied,
 )
-from malachi_model.extensions.observe.simulation import run_types
-from malachi_model.extensions.observe.simulation.coverage import ReferenceCoverage
-from malachi_model.extensions.observe.simulation.frontend_calls import (
-    AbortedError,
-    SimulatedFrontend,
-)
-from malachi_model.extensions.observe.simulation.implementations import Member
-from malachi_model.extensions.observe.simulation.run_types import (
-    CallRecord,
-    PlaneSnapshot,
-    StoreStep,
-)
-from malachi_model.extensions.observe.simulation.schedule import Schedule
-from malachi_model.extensions.observe.simulation.simulator import Simulation
 from malachi_model.reference import vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
@@ -40,6 +26,19 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Millis
+from testbed.simulation import run_types
+from testbed.simulation.frontend_calls import (
+    AbortedError,
+    SimulatedFrontend,
+)
+from testbed.simulation.implementations import Member
+from testbed.simulation.run_types import (
+    CallRecord,
+    PlaneSnapshot,
+    StoreStep,
+)
+from testbed.simulation.schedule import Schedule
+from testbed.simulation.simulator import Simulation
 
 
 class DetailedSimulation(Simulation):
@@ -52,9 +51,8 @@ class DetailedSimulation(Simulation):
         self,
         schedule: Schedule,
         members: Sequence[Member],
-        coverage: ReferenceCoverage | None = None,
     ) -> None:
-        super().__init__(schedule, members, coverage)
+        super().__init__(schedule, members)
         self.happenings: list[Happening] = []
         self.backend = self.run.begun
         """The state of the control plane, with the commands that led to it."""
@@ -109,8 +107,6 @@ class DetailedSimulation(Simulation):
                     each._replace(read=self._installed) if isinstance(each, CallRecord) else each
                     for each in steps[first_step:]
                 ]
-            if self.run.mismatch and not self.run.events_until_mismatch:
-                self.run.events_until_mismatch = len(self.events) + 1
 
     def _install_and_note(
         self, install: Function, front: Frontend, read: PendingRead, *tell: object

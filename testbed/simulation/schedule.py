@@ -1,7 +1,7 @@
 """Expands a seed into a schedule: the cluster's settings, and the acts with their times.
 
 Each action draws its script line and the faults of its messages from its own seed. Removing one
-action does not change the draws of the others, so a schedule can be shrunk and mutated.
+action does not change the draws of the others.
 
 An *act* is something that can happen in the cluster, such as a produce or a restart. An *action* is
 one occurrence of it, such as "at 40 ms, the second frontend restarts". `Dice` is a seeded random
@@ -17,7 +17,6 @@ from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
-from malachi_model.spec.values import replace
 
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
 """Matches a seed such as `31` or `31.960`. Each number after a dot is one mutation."""
@@ -28,7 +27,7 @@ OF_ACTS: Mapping[str, str] = {
     **dict.fromkeys(("hold_topic", "move_topic"), "migrate"),
     **dict.fromkeys(("end_topic", "create_again"), "delete"),
 }
-"""The acts and kinds of acts that count as faults, each with its name in `--faults`."""
+"""The acts and kinds of acts that count as faults, each with its name in `FAULTS`."""
 FAULTS = (*OF_MESSAGES, *dict.fromkeys(OF_ACTS.values()))
 WEIGHTS = {
     "produce": 28,
@@ -44,7 +43,7 @@ WEIGHTS = {
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """The user's options for `cluster` that apply to every seed."""
+    """The options that apply to every seed."""
 
     frontends: int = 3
     actions: int = 80
@@ -55,8 +54,6 @@ class Shape:
     repairs: tuple[str, ...] = ()
     is_defensive: bool = True
     """Whether frontends also get inputs that no real caller or control plane produces."""
-    known: frozenset[tuple[str, str]] = frozenset()
-    """The mismatches that are known failures, each as its call and the field that differs."""
 
 
 class SeedSettings(NamedTuple):
@@ -89,16 +86,6 @@ class Schedule:
     shape: Shape
     settings: SeedSettings
     actions: tuple[Action, ...]
-
-    @property
-    def faults(self) -> set[str]:
-        """The faults that its actions cause or may suffer, by their names in `--faults`."""
-        found: set[str] = set()
-        for action in self.actions:
-            found |= action.faults
-            if fault := _fault_of(action.name):
-                found.add(fault)
-        return found
 
 
 def _fault_of(act: str) -> str | None:
@@ -155,10 +142,3 @@ def _weighted_acts(kind: str, faults: set[str]) -> list[str]:
         if act.kind == kind and _fault_of(name) in {None, *faults}
         for _ in range(3 if act.is_searched else 1)
     ]
-
-
-def jittered(schedule: Schedule, seed: int) -> Schedule:
-    """Return the schedule with each action delayed by a small random time."""
-    dice = Dice(seed)
-    actions = [each._replace(at=each.at + dice.pick(range(20))) for each in schedule.actions]
-    return replace(schedule, actions=tuple(sorted(actions, key=lambda each: each.at)))
