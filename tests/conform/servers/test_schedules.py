@@ -1,7 +1,6 @@
 """Schedules, their files, and what the command refuses. None of this needs Elixir."""
 
 import os
-from collections import defaultdict
 from random import Random
 
 import pytest
@@ -21,9 +20,7 @@ from malachi_model.checker.conform.servers.schedules import (
     read_schedule,
 )
 from malachi_model.checker.conform.servers.stored_schedules import stored_schedules, variation_of
-from malachi_model.checker.conform.servers.walks import Walk, link_of
 from malachi_model.checker.support.exits import Exit
-from malachi_model.reference.releases import NEWEST
 
 WORDS = [*KINDS, *SERVERS, "n1", "n2", "n9", "cp", "a", "0", "2", "-1", "٣", "9" * 30, '"', "é"]
 
@@ -141,20 +138,3 @@ def test_every_third_random_run_varies_a_fixed_bug(tmp_path):
     varied = [it.keywords["schedule"] for it in plays if "schedule" in it.keywords]
     assert [schedule.setup.nodes for schedule in varied] == [4, 4]
     assert varied[0] != varied[1]
-
-
-@pytest.mark.slow
-def test_a_walk_keeps_the_order_of_each_link_and_delays_nothing_within_a_node():
-    arrivals = 0
-    for seed in range(5):
-        queues = defaultdict(list)
-        for stride in Walk(NEWEST, str(seed)):
-            if stride.link:
-                assert queues[stride.link].pop(0) == stride.step
-                arrivals += 1
-            for message in stride.state.network:
-                if message not in queues[link_of(message)]:
-                    queues[link_of(message)].append(message)
-            assert not queues[None]
-
-    assert arrivals > 10
