@@ -91,9 +91,9 @@ def link_of(message: Step) -> Link | None:
     match message.action, message.arguments:
         case actions.replicate, (batch, _, follower):
             return node_of(batch.primary), node_of(follower)
-        case (actions.append | actions.fence), (request,):
+        case ((actions.append | actions.fence), (request,)):
             return here, node_of(request.primary)
-        case (actions.acknowledge | actions.refuse | actions.seal), (request, *_):
+        case ((actions.acknowledge | actions.refuse | actions.seal), (request, *_)):
             return node_of(request.primary), here
         case _:
             return (here, here) if message.action in TO_OWN_NODE else None
@@ -136,11 +136,17 @@ def _delays(state: InOrder, step: Step) -> Iterator[Delay]:
         own = (it for it in state.sent if it.frontend == step.frontend and it.action in OF_A_PASS)
         if (first := next(own, step)) != step:
             yield Delay("a coordinator takes the steps of its passes one by one", first)
+    yield from _delays_of_calls(state, step)
+
+
+def _delays_of_calls(state: InOrder, step: Step) -> Iterator[Delay]:
     here = node_of(step.frontend)
     for there in map(node_of, _brokers_called(state, step)):
-        for first in filter(None, (_first_on(state, (here, there)), _first_on(state, (there, here)))):
+        ahead = _first_on(state, (here, there)), _first_on(state, (there, here))
+        for first in filter(None, ahead):
             # A restarted frontend is a new process, to which its own store has sent nothing.
-            if not (step.action is actions.restart and here == there and first.action is actions.seal):
+            is_own_answer = here == there and first.action is actions.seal
+            if not (step.action is actions.restart and is_own_answer):
                 yield Delay("a call cannot overtake a message on its connection", first)
 
 
@@ -148,7 +154,7 @@ def _first_on(state: InOrder, link: Link) -> Step | None:
     return next((it for it in state.sent if link_of(it) == link), None)
 
 
-def _brokers_called(state: State, step: Step) -> Iterable[Broker]:
+def _brokers_called(state: State, step: Step) -> Iterable[Broker]:  # noqa: PLR0911 - one case for each action
     """Return the brokers whose answers an action may need within its own step."""
     listed = state.metadata.segments.values()
     active = [it for it in listed if it.length is None]
@@ -160,17 +166,17 @@ def _brokers_called(state: State, step: Step) -> Iterable[Broker]:
             return [it for it in _replicas(active) if it != suspect]
         case "seal_orphans", _:
             return _replicas(active)
-        case ("refresh" | "restart"), _:
+        case (("refresh" | "restart"), _):
             # A leader may ask all replicas how far consumers can read.
             led = (it for it in active if node_of(it.replica_set[0]) == node_of(step.frontend))
             return [*(it.replica_set[0] for it in active), *_replicas(led)]
         case "produce", _:
             return [Broker(f"b{step.frontend[1:]}")]
-        case ("expire" | "lapse" | "drop" | "retain"), _:
+        case (("expire" | "lapse" | "drop" | "retain"), _):
             return _replicas(it for it in listed if it.length is not None)
-        case ("consume" | "split" | "merge" | "close"), _:
+        case (("consume" | "split" | "merge" | "close"), _):
             return [it.replica_set[0] for it in known]
-        case ("write" | "heal" | "trim"), _:
+        case (("write" | "heal" | "trim"), _):
             return state.constants.brokers
         case _:
             return ()

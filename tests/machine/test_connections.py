@@ -43,7 +43,9 @@ def test_no_message_and_no_call_overtakes_a_batch_on_its_link(overtaking):
 
 
 def test_two_links_are_independent():
-    state = after(with_two_batches(), forwarded(1, "b3"), "f1 acknowledge(rec-1 for t/r0/s0, offset=0)")
+    state = after(
+        with_two_batches(), forwarded(1, "b3"), "f1 acknowledge(rec-1 for t/r0/s0, offset=0)"
+    )
 
     assert {forwarded(1, "b2"), forwarded(2, "b3")} <= next_states(state).keys()
 

@@ -50,7 +50,9 @@ class Following:
             if steering and run.invariant:
                 steering.finish()
                 found = steering.run.violations.values()
-                self.violation = min(found, key=lambda it: it.invariant != run.invariant, default=None)
+                self.violation = min(
+                    found, key=lambda it: it.invariant != run.invariant, default=None
+                )
 
     def follow(self, vm: Vm, start: State, strides: Iterable[Stride]) -> Steering | None:
         """Count a run on a fresh cluster. Return that if it agrees. Raises UndecidedError."""

@@ -152,11 +152,17 @@ def _items(outcome: Outcome) -> Iterator[Item]:
 
 def _item_of_one_run(name: str, following: Following) -> Item:
     if violation := following.violation:
-        return Failed(violation.invariant, violation.harm, "confirmed" if following.is_confirmed else "broken")
+        return Failed(
+            violation.invariant, violation.harm, "confirmed" if following.is_confirmed else "broken"
+        )
     if following.unfinished:
         return Untested(name, following.unfinished, Exit.UNFINISHED)
     if following.impossible:
-        return Untested(name, next(iter(following.impossible)), kind="not followed" if following.taken else "impossible")
+        return Untested(
+            name,
+            next(iter(following.impossible)),
+            kind="not followed" if following.taken else "impossible",
+        )
     if following.expected:
         reason = "the servers take each step, but then keep each invariant that judges them"
         return Untested(name, reason, kind="not confirmed")

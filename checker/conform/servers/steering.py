@@ -25,7 +25,7 @@ from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import ROOT, Ranking, State, Step
 from malachi_model.reference.store import Log
-from malachi_model.spec.vocabulary import SegmentId, Sequence
+from malachi_model.spec.vocabulary import Broker, Dispatch, SegmentId, Sequence
 
 FOLLOWED = (
     *("produce", "write", "connect", "consume", "split"),
@@ -97,12 +97,22 @@ def simplifications(stride: Stride) -> Iterator[str]:
         known = before.rules.metadata(before.frontends[step.frontend]).segments
         if any(it in known and known[it].length is not None for it, _ in step.arguments[1]):
             yield "a real failover plans on the view with which it began, and not on a later one"
-    if step.action is not actions.replicate:
-        return
-    batch, primary, follower = step.arguments
-    copy = before.copies(batch.segment_id).get(follower, Log(primary.start))
-    if follower in before.live and not copy.fenced and copy.end < primary.end:
-        yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
+    if step.action is actions.replicate:
+        batch, primary, follower = step.arguments
+        copy = before.copies(batch.segment_id).get(follower, Log(primary.start))
+        if follower in before.live and not copy.fenced and copy.end < primary.end:
+            yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
+        waiting = (it for it in after.holders if it.segment_id == batch.segment_id)
+        is_counted = before.holders.get(batch) != after.holders.get(batch)
+        if is_counted and any(
+            it.base_offset < batch.base_offset and _lacks(after, follower, it) for it in waiting
+        ):
+            yield "a real primary counts answers by offset, and the machine's by batch"
+
+
+def _lacks(state: State, follower: Broker, batch: Dispatch) -> bool:
+    held = state.copies(batch.segment_id)[follower].records
+    return all(it.value != batch.records[0].value for it in held)
 
 
 class Steering:
@@ -139,7 +149,7 @@ class Steering:
             cluster.deliver(*link)
         elif step.action in (*PASSES, *OF_A_PASS):
             self._coordinate(stride)
-        elif not self._make_request(stride):
+        elif not (self._make_request(stride) or self._fire_timer(stride)):
             self._make_fault(stride)
         self._finish_calls()
         return None
@@ -159,7 +169,7 @@ class Steering:
     def _make_request(self, stride: Stride) -> bool:
         run, node = self.run, node_of(stride.step.frontend)
         match stride.step.action.__name__, stride.step.arguments:
-            case ("produce" | "write"), (key,):
+            case (("produce" | "write"), (key,)):
                 run.make(("produce", node, KEY_NAMES[key], stride.before.constants.batch))
             case "connect", (key,):
                 run.clients.ask(node, {"do": "open", "key": KEY_NAMES[key]})
@@ -169,19 +179,28 @@ class Steering:
                     cursors = dict(consumer.cursors)
                     run.make(("consume", node))
                     self._finish_calls()
-            case ("split" | "refresh") as name, _:
-                run.make((name, node))
-            case "notice", _:
+            case "split", _:
+                run.make(("split", node))
+            case _:
+                return False
+        return True
+
+    def _fire_timer(self, stride: Stride) -> bool:
+        run, node = self.run, node_of(stride.step.frontend)
+        match stride.step.action.__name__:
+            case "refresh":
+                run.make(("refresh", node))
+            case "notice":
                 self._notice(stride.step.frontend)
-            case "roll", _:
+            case "roll":
                 self._steer(node, "view")
                 self._steer(node, "roll_own")
-            case "close", _:
+            case "close":
                 self._steer(node, "roll_own")
-            case "expire", _:
+            case "expire":
                 self._steer(node, "view")
                 run.make(("sweep", node))
-            case "lapse", _:
+            case "lapse":
                 self._steer(node, "view")
                 for it in stride.before.metadata.segments.keys() - stride.after.metadata.segments:
                     self._steer(node, "lapse", range=it.range_id.seq, number=it.seq)

@@ -33,7 +33,9 @@ def test_a_budget_gives_its_counterexample():
 
 @pytest.mark.slow
 def test_a_case_keeps_its_harm_after_a_restart_of_its_frontend(tmp_path):
-    found = machine_run(saved_case("machine:produce=2,crash=1,callers=today", tmp_path), NEWEST, None)
+    found = machine_run(
+        saved_case("machine:produce=2,crash=1,callers=today", tmp_path), NEWEST, None
+    )
 
     assert (found.invariant, found.impossible) == ("acknowledged_is_durable", "")
     assert [it for stride in found.strides for it in obstacles(stride)] == [
@@ -53,7 +55,7 @@ def test_a_search_that_runs_out_of_time_is_unfinished():
     found = machine_run("machine:produce=3,roll=3,callers=today", NEWEST, 1e-9)
 
     assert found.unfinished
-    assert not (found.strides or found.impossible)
+    assert (found.strides, found.impossible) == ([], "")
 
 
 @pytest.mark.slow_except("machine:produce=1")
