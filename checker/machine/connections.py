@@ -128,15 +128,24 @@ def _delays(state: InOrder, step: Step) -> Iterator[Delay]:
     if link := link_of(step):
         if (first := _first_on(state, link)) and first != step:
             yield Delay("a connection keeps the order of its messages", first)
-        # Two nodes may forward batches to each other, and one of those has to go first.
-        back = _first_on(state, link[::-1])
-        if step.action is actions.replicate and back and back.action is not actions.replicate:
-            yield Delay("a follower's answer cannot overtake a message on its connection", back)
+        if step.action is actions.replicate and (ahead := _ahead_of_answer(state, link)):
+            yield Delay("a follower's answer cannot overtake a message on its connection", ahead)
     if step.action in (*PASSES, *OF_A_PASS):
         own = (it for it in state.sent if it.frontend == step.frontend and it.action in OF_A_PASS)
         if (first := next(own, step)) != step:
             yield Delay("a coordinator takes the steps of its passes one by one", first)
     yield from _delays_of_calls(state, step)
+
+
+def _ahead_of_answer(state: InOrder, link: Link) -> Step | None:
+    """Return a message that is ahead of a follower's answer, on its way to the frontend."""
+    primary, follower = link
+    back = _first_on(state, (follower, primary))
+    # Two nodes may forward batches to each other, and one of those has to go first.
+    if back and back.action is not actions.replicate:
+        return back
+    own = [it for it in state.sent if link_of(it) == (primary, primary)]
+    return own[0] if any(it.action is actions.seal for it in own) else None
 
 
 def _delays_of_calls(state: InOrder, step: Step) -> Iterator[Delay]:

@@ -1,12 +1,13 @@
 """With `in_order=1`, the machine's messages travel as on connections between nodes."""
 
 from collections import defaultdict
+from itertools import filterfalse
 from random import Random
 
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.machine.connections import link_of
+from malachi_model.checker.machine.connections import arrives_at_once, link_of
 from malachi_model.checker.machine.labels import call_text
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
 from malachi_model.reference.machine import actions
@@ -58,6 +59,13 @@ def test_a_batch_reaches_the_store_of_its_own_node_at_once_but_a_fence_need_not(
     assert {"f1 fence(t/r0/s0)", forwarded(1, "b2")} <= next_states(rolled).keys()
 
 
+def test_an_acknowledgement_does_not_overtake_the_answer_to_a_fence():
+    fenced = after(with_two_batches(), "f1 roll()", "f1 fence(t/r0/s0)")
+
+    assert forwarded(1, "b2") not in next_states(fenced)
+    assert forwarded(1, "b2") in next_states(after(fenced, "f1 seal(t/r0/s0, end=2)"))
+
+
 def test_a_loss_takes_all_that_is_on_its_connection():
     state = after(with_two_batches(), f"f1 lose({forwarded(2, 'b2').removeprefix('f1 ')})")
 
@@ -85,9 +93,9 @@ def test_in_a_random_run_each_link_is_a_queue_and_some_message_can_always_arrive
         writes = [it for it in found if it.step.action in {actions.produce, actions.roll}]
         assert bool(arrivals) == bool(state.network)
         before, state = state, random.choice(arrivals + writes)
-        if state.step in before.network:
+        if state.step in before.network and not arrives_at_once(state.step):
             assert queues[link_of(state.step)].pop(0) == state.step
-        for message in state.network - before.network:
+        for message in filterfalse(arrives_at_once, state.network - before.network):
             queues[link_of(message)].append(message)
 
 
