@@ -25,7 +25,7 @@ from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import ROOT, Ranking, State, Step
 from malachi_model.reference.store import Log
-from malachi_model.spec.vocabulary import Broker, Dispatch, SegmentId, Sequence
+from malachi_model.spec.vocabulary import SegmentId, Sequence
 
 FOLLOWED = (
     *("produce", "write", "connect", "consume", "split"),
@@ -92,7 +92,7 @@ def obstacles(stride: Stride) -> Iterator[str]:
 
 def simplifications(stride: Stride) -> Iterator[str]:
     """Yield the reasons why the model means to take a step differently. See spec/today.md."""
-    before, step, after = stride
+    before, step, _ = stride
     if step.action is actions.seal_highest and step.restarts == before.restarts[step.frontend]:
         known = before.rules.metadata(before.frontends[step.frontend]).segments
         if any(it in known and known[it].length is not None for it, _ in step.arguments[1]):
@@ -102,17 +102,12 @@ def simplifications(stride: Stride) -> Iterator[str]:
         copy = before.copies(batch.segment_id).get(follower, Log(primary.start))
         if follower in before.live and not copy.fenced and copy.end < primary.end:
             yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
-        waiting = (it for it in after.holders if it.segment_id == batch.segment_id)
-        is_counted = before.holders.get(batch) != after.holders.get(batch)
-        if is_counted and any(
-            it.base_offset < batch.base_offset and _lacks(after, follower, it) for it in waiting
-        ):
+        # A primary remembers its followers' offsets when it deletes a copy, and then reuses them.
+        is_expired = batch.segment_id not in before.metadata.segments
+        is_written_again = is_expired and batch.primary in before.copies(batch.segment_id)
+        others = (it for it in before.holders if it.segment_id == batch.segment_id and it != batch)
+        if is_written_again and any(others):
             yield "a real primary counts answers by offset, and the machine's by batch"
-
-
-def _lacks(state: State, follower: Broker, batch: Dispatch) -> bool:
-    held = state.copies(batch.segment_id)[follower].records
-    return all(it.value != batch.records[0].value for it in held)
 
 
 class Steering:
@@ -194,7 +189,7 @@ class Steering:
                 self._notice(stride.step.frontend)
             case "roll":
                 self._steer(node, "view")
-                self._steer(node, "roll_own")
+                run.make(("roll", node))
             case "close":
                 self._steer(node, "roll_own")
             case "expire":
