@@ -92,7 +92,7 @@ def obstacles(stride: Stride) -> Iterator[str]:
 
 def simplifications(stride: Stride) -> Iterator[str]:
     """Yield the reasons why the model means to take a step differently. See spec/today.md."""
-    before, step, _ = stride
+    before, step, after = stride
     if step.action is actions.seal_highest and step.restarts == before.restarts[step.frontend]:
         known = before.rules.metadata(before.frontends[step.frontend]).segments
         if any(it in known and known[it].length is not None for it, _ in step.arguments[1]):
@@ -102,6 +102,9 @@ def simplifications(stride: Stride) -> Iterator[str]:
         copy = before.copies(batch.segment_id).get(follower, Log(primary.start))
         if follower in before.live and not copy.fenced and copy.end < primary.end:
             yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
+        way_back = node_of(follower), node_of(batch.primary)
+        if way_back in map(link_of, before.sent) and before.holders != after.holders:
+            yield "two nodes forward batches to each other, so a real answer waits behind one"
         # A primary remembers its followers' offsets when it deletes a copy, and then reuses them.
         is_expired = batch.segment_id not in before.metadata.segments
         is_written_again = is_expired and batch.primary in before.copies(batch.segment_id)
