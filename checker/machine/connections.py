@@ -165,9 +165,11 @@ def _first_on(state: InOrder, link: Link) -> Step | None:
 
 def _brokers_called(state: State, step: Step) -> Iterable[Broker]:  # noqa: PLR0911 - one case for each action
     """Return the brokers whose answers an action may need within its own step."""
-    listed = state.metadata.segments.values()
+    recorded = state.metadata.segments
+    known = state.rules.metadata(state.frontends[step.frontend]).segments
+    # A refresh replays the journal, which can keep an expired segment in the view.
+    listed = [*recorded.values(), *(it for name, it in known.items() if name not in recorded)]
     active = [it for it in listed if it.length is None]
-    known = state.rules.metadata(state.frontends[step.frontend]).segments.values()
     match step.action.__name__, step.arguments:
         case "fence_next", (_, unfenced, _):
             return [unfenced[0][1]]
@@ -184,7 +186,7 @@ def _brokers_called(state: State, step: Step) -> Iterable[Broker]:  # noqa: PLR0
         case (("expire" | "lapse" | "drop" | "retain"), _):
             return _replicas(it for it in listed if it.length is not None)
         case (("consume" | "split" | "merge" | "close"), _):
-            return [it.replica_set[0] for it in known]
+            return [it.replica_set[0] for it in known.values()]
         case (("write" | "heal" | "trim"), _):
             return state.constants.brokers
         case _:
