@@ -24,7 +24,7 @@ def check_servers(
     fixed: Collection[str] = (),
     schedules: Iterable[str | PathLike[str]] = (),
     walks: int | None = None,
-    follow: AnyPath | None = None,
+    follow: str | PathLike[str] | None = None,
     stored: bool = True,
     runs: int | None = None,
     max_seconds: float | None = None,

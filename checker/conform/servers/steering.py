@@ -21,6 +21,7 @@ from malachi_model.checker.machine.connections import (
     link_of,
     node_of,
 )
+from malachi_model.reference import coordinating
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import ROOT, Ranking, State, Step
@@ -93,24 +94,37 @@ def obstacles(stride: Stride) -> Iterator[str]:
 def simplifications(stride: Stride) -> Iterator[str]:
     """Yield the reasons why the model means to take a step differently. See spec/today.md."""
     before, step, after = stride
-    if step.action is actions.seal_highest and step.restarts == before.restarts[step.frontend]:
-        known = before.rules.metadata(before.frontends[step.frontend]).segments
-        if any(it in known and known[it].length is not None for it, _ in step.arguments[1]):
-            yield "a real failover plans on the view with which it began, and not on a later one"
+    view = before.rules.metadata(before.frontends[step.frontend])
     if step.action is actions.replicate:
-        batch, primary, follower = step.arguments
-        copy = before.copies(batch.segment_id).get(follower, Log(primary.start))
-        if follower in before.live and not copy.fenced and copy.end < primary.end:
-            yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
-        way_back = node_of(follower), node_of(batch.primary)
-        if way_back in map(link_of, before.sent) and before.holders != after.holders:
-            yield "two nodes forward batches to each other, so a real answer waits behind one"
-        # A primary remembers its followers' offsets when it deletes a copy, and then reuses them.
-        is_expired = batch.segment_id not in before.metadata.segments
-        is_written_again = is_expired and batch.primary in before.copies(batch.segment_id)
-        others = (it for it in before.holders if it.segment_id == batch.segment_id and it != batch)
-        if is_written_again and any(others):
-            yield "a real primary counts answers by offset, and the machine's by batch"
+        yield from _simplifications_of_replicate(stride)
+    if step.action is actions.seal_highest and step.restarts == before.restarts[step.frontend]:
+        fenced = (view.segments[it] for it, _ in step.arguments[1] if it in view.segments)
+        if any(segment.length is not None for segment in fenced):
+            yield "a real failover plans on the view with which it began, and not on a later one"
+    if step.action is actions.heal:
+        candidates = coordinating.healing_candidates(after.metadata, after.live)
+        if len(after.network - before.network) < len(candidates):
+            yield "real healing copies a short source too, before it gives up"
+    is_behind_consumer = any(range_id not in view.ranges for range_id in before.cursors)
+    if is_behind_consumer and after.delivered != before.delivered:
+        yield "a real consumer that knows of a split does not go back to the parent"
+
+
+def _simplifications_of_replicate(stride: Stride) -> Iterator[str]:
+    before, step, after = stride
+    batch, primary, follower = step.arguments
+    copies = before.copies(batch.segment_id)
+    copy = copies.get(follower, Log(primary.start))
+    if follower in before.live and not copy.fenced and copy.end < primary.end:
+        yield "a real follower refuses a batch behind a gap, where the machine's fills the gap"
+    way_back = node_of(follower), node_of(batch.primary)
+    if way_back in map(link_of, before.sent) and before.holders != after.holders:
+        yield "two nodes forward batches to each other, so a real answer waits behind one"
+    # A primary remembers its followers' offsets when it deletes a copy, and then reuses them.
+    is_written_again = batch.segment_id not in before.metadata.segments and batch.primary in copies
+    others = (it for it in before.holders if it.segment_id == batch.segment_id and it != batch)
+    if is_written_again and any(others):
+        yield "a real primary counts answers by offset, and the machine's by batch"
 
 
 class Steering:

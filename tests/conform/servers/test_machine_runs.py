@@ -64,7 +64,7 @@ def test_a_search_that_runs_out_of_time_is_unfinished():
     [
         "machine:produce=1",
         "machine:produce=1,callers=v0.28.3",
-        "machine:produse=1,callers=today",
+        "machine:produc3=1,callers=today",
         "machine:produce=1,start=5,callers=today",
         "machine:produce=1,brokers=7,callers=today",
         "machine:produce=1,frontends=1,callers=today",

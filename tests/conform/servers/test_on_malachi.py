@@ -32,3 +32,16 @@ def test_the_servers_follow_walks_of_the_machine():
     result = check_servers(CHECKOUT, walks=50)
 
     assert result, str(result)
+
+
+@pytest.mark.parametrize(
+    ("budget", "is_confirmed"),
+    [
+        ("machine:produce=1,roll=1,fail_over=1,consume=1,callers=today", True),
+        ("machine-low-horizon:callers=today", False),
+    ],
+)
+def test_a_counterexample_is_confirmed_or_impossible(budget, is_confirmed):
+    report = check_servers(CHECKOUT, follow=budget).as_json()
+
+    assert (report["confirmed"], bool(report["impossible"])) == (is_confirmed, not is_confirmed)
