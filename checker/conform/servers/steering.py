@@ -236,6 +236,8 @@ class Steering:
                 self._steer(node_of(broker), "store", up=True)
             case "lose", (message,) if link := link_of(message):
                 run.make(("drop", *link))
+            case _:
+                pass  # a lost step of a pass, which then waits for ever
 
     def _notice(self, frontend: str) -> None:
         brokers = self._state.frontends[frontend].options.brokers
