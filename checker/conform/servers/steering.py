@@ -105,6 +105,10 @@ def simplifications(stride: Stride) -> Iterator[str]:
         candidates = coordinating.healing_candidates(after.metadata, after.live)
         if len(after.network - before.network) < len(candidates):
             yield "real healing copies a short source too, before it gives up"
+    for segment_id, segment in before.metadata.segments.items():
+        unlisted = before.live_copies(segment_id).keys() - {*segment.replica_set}
+        if unlisted and segment_id not in after.metadata.segments:
+            yield "real retention removes only the listed copies, and the machine's all"
     is_behind_consumer = any(range_id not in view.ranges for range_id in before.cursors)
     if is_behind_consumer and after.delivered != before.delivered:
         yield "a real consumer that knows of a split does not go back to the parent"
