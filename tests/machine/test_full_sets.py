@@ -14,7 +14,9 @@ BUDGET = "produce=1,pause=2,notice=1,brokers=3"
 WITHOUT = f"machine-repaired:{BUDGET},without=full-sets"
 
 
-@pytest.mark.parametrize("scope", [f"machine:{BUDGET}", f"machine:{BUDGET},callers=today", WITHOUT])
+@pytest.mark.parametrize(
+    "scope", [f"machine:{BUDGET}", f"machine:{BUDGET},callers=v0.28.3", WITHOUT]
+)
 def test_without_the_repair_the_report_names_short_set(check, scope):
     code, out, _ = check(scope)
 

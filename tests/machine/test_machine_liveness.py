@@ -94,10 +94,13 @@ def test_a_roll_stays_owed(protocol):
 
 
 def test_a_loop_that_needs_strong_fairness_says_so():
-    """[TDY-7] Today a coordinator's job overtakes a refresh, and recovers nothing itself."""
+    """[TDY-7] A coordinator's job overtakes a refresh, and recovers nothing itself.
+
+    Since v0.30.0, a produce learns the end from its refused registration.
+    """
     budget = "produce=1,roll=1,restart=1,frontends=1,refresh=any,seal_orphans=any"
 
-    report = only_liveness(f"machine:{budget},callers=today")
+    report = only_liveness(f"machine:{budget},callers=v0.28.3")
 
     assert broken_in(report) == {"range_takes_writes"}
     assert "It never takes f1 install" in " ".join(report.trace.remark.split())

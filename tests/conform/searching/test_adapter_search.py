@@ -307,7 +307,7 @@ def test_a_file_changes_the_machine_around_the_users_frontend(checked):
     code, said = checked(SMALL, "--with", "mine.py")
 
     assert code == Exit.BROKEN
-    assert "broken: new_record_is_read" in said
+    assert "broken: acknowledged_is_durable" in said
 
 
 @pytest.mark.parametrize(("budget", "expected"), [("", Exit.OK), (",lose=2", Exit.BROKEN)])
