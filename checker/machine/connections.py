@@ -65,16 +65,21 @@ class InOrder(State):
         self.sent = tuple(it for it in self.sent if it in self.network or it == step)
         require(delay_of(self, step) is None)
         self.sent = tuple(it for it in self.sent if it != step)
-        if action is actions.lose and (link := link_of(step.arguments[0])):
-            self._break_connection(link)
+        if action is actions.lose:
+            self._lose_the_rest(step.arguments[0])
         result = super().do(action, *arguments)
         self.sent = tuple(it for it in self.sent if it in self.network)
         # A primary that is down hears no follower's answer.
         self.holders = Map({it: n for it, n in self.holders.items() if it.primary in self.live})
         return result
 
-    def _break_connection(self, link: Link) -> None:
-        self.network -= {it for it in self.sent if link_of(it) in {link, link[::-1]}}
+    def _lose_the_rest(self, lost: Step) -> None:
+        """A connection breaks in both directions, and a pass ends with all its later steps."""
+        if link := link_of(lost):
+            self.network -= {it for it in self.sent if link_of(it) in {link, link[::-1]}}
+        elif lost.action in OF_A_PASS:
+            steps = (it for it in self.sent if it.action in OF_A_PASS)
+            self.network -= {it for it in steps if it.frontend == lost.frontend}
 
 
 LAYER = Layer((InOrder,), NOTHING, ())
