@@ -60,7 +60,8 @@ def walk(start: InOrder, seed: str) -> Iterator[Stride]:
 
 def _shuffled_steps(state: InOrder, left: Counter[str], random: Random) -> Iterator[Step]:
     """An action is as likely as what is left of its budget, and a message like a budget of 2."""
-    choices = {**spontaneous_of(state), actions.lose: [(it,) for it in state.sent]}
+    choices = dict(spontaneous_of(state))
+    choices[actions.lose] = [(it,) for it in state.sent]
     groups = [[message] for message in state.sent * 2]
     for action, arguments in choices.items():
         steps = [
