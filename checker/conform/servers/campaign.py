@@ -101,6 +101,8 @@ class Outcome:
     """The number of runs of each kind."""
     events: int = 0
     moves: Counter[str] = field(default_factory=Counter)
+    unsupported: set[str] = field(default_factory=set)
+    """The requests that the code lacks."""
     excused: Counter[str] = field(default_factory=Counter)
     """The number of violations, by the bug that excuses them."""
     found_at_random: set[str] = field(default_factory=set)
@@ -117,6 +119,7 @@ class Outcome:
         self.played[task.kind] += 1
         self.events += trial.run.cluster.steps
         self.moves.update(move[0] for move in trial.run.schedule.moves)
+        self.unsupported |= trial.run.unsupported
         self.excused.update(bug for bug, _ in trial.excused)
         if task.kind == RANDOM:
             self.found_at_random |= trial.shown

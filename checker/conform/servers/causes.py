@@ -17,6 +17,7 @@ HIDDEN = {*UNREAD, "own_writes_are_served"}
 SKIPPED = {*HIDDEN, "keys_keep_their_order"}
 """A consumer has not got a record. It may have gone past it."""
 UNWRITABLE = "produce_succeeds"
+FAILED_READ = "reads_fail_only_for_a_cause"
 UNDONE = "confirmed_settings_stay"
 
 CAUSES: dict[str, Callable[[Evidence], bool]] = {}
@@ -42,7 +43,7 @@ def causes_of(violation: Violation, history: History) -> list[str]:
 @cause
 def expired_range(seen: Evidence) -> bool:
     """A node has opened a range without segments below the end of one that had expired."""
-    if not seen.history.has_faults or seen.violation.change:
+    if not seen.history.has_move() or seen.violation.change:
         return False  # or else the node would have seen the expired segment
     for removal, expired in seen.removals():
         for command in seen.commands():
@@ -101,6 +102,16 @@ def gap_before_empty(seen: Evidence) -> bool:
         and not any(it.covers(Place(empty.range, empty.start - 1)) for it in page.view)
         for empty in page.view
     )
+
+
+@cause
+def refused_cursor(seen: Evidence) -> bool:
+    """A node lists only an active segment, after an expiry, and refuses a cursor at its start."""
+    violation = seen.violation
+    if (violation.invariant, violation.error) != (FAILED_READ, "invalid_position"):
+        return False
+    is_only_active = all(it.end is None and it.start for it in violation.view)
+    return bool(violation.view) and is_only_active and any(seen.removals())
 
 
 # A primary that restarts
@@ -318,6 +329,20 @@ def stale_end(seen: Evidence) -> bool:
     return any(
         end or not seen.restarts(node, "broker") for end, is_empty, node in ends if not is_empty
     )
+
+
+@cause
+def split_ids(seen: Evidence) -> bool:
+    """Two nodes have split two ranges, and the second has stored a record in the first's child."""
+    senders = {it.sender for it in seen.commands() if it.name == "split_range" and not it.refusal}
+    return seen.violation.invariant == "ranges_keep_to_their_keys" and len(senders) > 1
+
+
+@cause
+def unread_vnode(seen: Evidence) -> bool:
+    """A node has dropped the topic from its cache, because the topic has left its old vnode."""
+    has_moved = any(it.name == "extract_topic" for it in seen.commands())
+    return seen.violation.invariant == "topic_stays_known" and has_moved
 
 
 # Settings

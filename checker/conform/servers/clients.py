@@ -89,6 +89,8 @@ class Clients:
         """Ask for the next page of each range for which the consumer awaits none."""
         if node not in self._cluster.up:
             return
+        if consumer.cursors.keys() <= self._history.deleted:
+            consumer.cursors = {self._history.root: None}
         for number in sorted(consumer.cursors.keys() - consumer.asking):
             consumer.asking.add(number)
             due = [it for it in self._history.records.values() if it.acknowledged]
@@ -101,6 +103,8 @@ class Clients:
         self, consumer: Consumer, number: int, due: list[Record], answer: Fields
     ) -> None:
         consumer.asking.discard(number)
+        if number not in consumer.cursors:
+            return  # the consumer has gone on to a new topic of this name
         if "children" in answer:
             consumer.cursors |= dict.fromkeys(answer["children"], consumer.cursors.pop(number))
             return
@@ -109,7 +113,7 @@ class Clients:
             # A value that nobody has sent gets a record too, so that the invariants reject it.
             unsent = Record(value, "", answer["time"], (), has_ttl=False)
             record = self._history.records.setdefault(value, unsent)
-            record.delivered = Place(number if source else 0, offset)
+            record.delivered = Place(source, offset)
             values.append(value)
         consumer.delivered = [*dict.fromkeys([*consumer.delivered, *values])]
         ends = {int(key): end for key, end in answer.get("ends", {}).items()}
@@ -138,7 +142,7 @@ class Clients:
 
     def commit(self, node: str) -> None:
         """Commit the consumer's position, as long as the topic has one range."""
-        if cursor := self.consumer.cursors.get(0):
+        if cursor := self.consumer.cursors.get(self._history.root):
             self._change("commit", Change("position", cursor[1], node))
 
     def _change(self, request: str, change: Change) -> None:
@@ -151,8 +155,9 @@ class Clients:
         def answered(answer: Fields) -> None:
             change.is_confirmed = "error" not in answer
 
+        change.root = self._history.root
         changes.append(change)
-        self.ask(change.node, {"do": request, "value": change.value}, answered)
+        self.ask(change.node, {"do": request, "range": change.root, "value": change.value}, answered)
 
     def look(self) -> dict[str, Look]:
         """Return what each node believes, if it says so at once."""
@@ -161,7 +166,8 @@ class Clients:
         def note(answer: Fields) -> None:
             if "members" in answer:
                 failed = tuple(map(tuple, answer["failed"]))
-                looks[answer["node"]] = Look(tuple(answer["members"]), segments_of(answer), failed)
+                believed = tuple(answer["members"]), segments_of(answer), failed, answer["rolls"]
+                looks[answer["node"]] = Look(*believed)
 
         for node in sorted(self._cluster.up):
             self.ask(node, {"do": "look"}, note)

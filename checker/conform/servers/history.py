@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from math import inf
 from typing import NamedTuple, Self
 
 from malachi_model.checker.conform.servers.schedules import FAULTS, Move, Setup
@@ -140,6 +141,8 @@ class Look(NamedTuple):
     segments: tuple[Segment, ...]
     failed: tuple[tuple[int, ...], ...] = ()
     """The ids of the segments whose copy its store has given up."""
+    rolls: int = 0
+    """The number of its pending rolls."""
 
 
 @dataclass(slots=True)
@@ -151,6 +154,8 @@ class Change:
     node: str
     is_confirmed: bool | None = None
     """None until there is an answer."""
+    root: int = 0
+    """The first range of the topic that it was meant for."""
 
 
 class Removal(NamedTuple):
@@ -159,7 +164,7 @@ class Removal(NamedTuple):
     range: int
     offsets: Collection[int]
     sent: int
-    """How many records had been sent. A later one at such an offset has not expired."""
+    """How many of the run's first records it may have taken. A later one has not expired."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +181,8 @@ class Violation:
     node: str | None = None
     error: str | None = None
     """The last error that the client got."""
+    view: tuple[Segment, ...] = ()
+    """If one answer is the violation: the segments that its node believed in."""
     pages: tuple[Page, ...] = ()
     """All that the harmed consumer had been answered."""
     audit: tuple[Segment, ...] = ()
@@ -201,6 +208,12 @@ class History:
     records: dict[str, Record] = field(default_factory=dict)
     changes: list[Change] = field(default_factory=list)
     commands: list[Command] = field(default_factory=list)
+    listed: dict[tuple[int, int], Segment] = field(default_factory=dict)
+    """The segments that the control plane lists now."""
+    ranges: set[int] = field(default_factory=lambda: {0})
+    """The ranges that it lists now. A topic that is created again goes on with higher numbers."""
+    deleted: set[int] = field(default_factory=set)
+    """The ranges of deleted topics."""
     removals: list[Removal] = field(default_factory=list)
     audits: list[tuple[int, tuple[Segment, ...]]] = field(default_factory=list)
     """The segments with their copies, at some times. A trace has them at each fault and command."""
@@ -220,9 +233,13 @@ class History:
         return self.audits[-1][1]
 
     @property
-    def has_faults(self) -> bool:
-        """Whether there has been a fault."""
-        return any(move[0] in FAULTS for _, move in self.moves)
+    def root(self) -> int:
+        """The topic's first range."""
+        return min(self.ranges, default=0)
+
+    def has_move(self, names: Collection[str] = FAULTS) -> bool:
+        """Return whether there has been a fault, or a move of one of some kinds."""
+        return any(move[0] in names for _, move in self.moves)
 
     def note_command(self, event: Fields) -> None:
         """Add a command, and what it has removed."""
@@ -230,14 +247,28 @@ class History:
         changed, removed = segments_of(event, "changed"), segments_of(event, "removed")
         outcome = event["name"], event["refusal"], about, changed, removed, event["settings"]
         self.commands.append(Command(event["time"], event["sender"], *outcome))
-        # Only a sealed segment can expire. The records of an active one would just be lost.
+        self.listed |= {segment.id: segment for segment in changed}
+        ranges = set(map(int, event["starts"]))
+        if event["name"] == "retire_topic":
+            self.deleted |= self.ranges
+        self.ranges, self.deleted = ranges, self.deleted - ranges
         for segment in removed:
+            del self.listed[segment.id]
+            # Only a sealed segment can expire. The records of an active one would just be lost.
             offsets = range(segment.start, segment.end or 0)
-            self.removals.append(Removal(segment.range, offsets, len(self.records)))
+            self.removals.append(Removal(segment.range, offsets, self._old_enough(event["time"])))
         for number, start in event["starts"].items():
             purged = int(number), range(start)
             if start and all((it.range, it.offsets) != purged for it in self.removals):
                 self.removals.append(Removal(*purged, len(self.records)))
+
+    def _old_enough(self, time: int) -> int:
+        """Return how many records are beyond the limits of retention, at most."""
+        settings = self.setup.settings
+        if "retention_max_bytes" in settings:
+            return len(self.records)
+        age = settings.get("retention_max_age_ms", inf)
+        return sum(record.sent_at + age <= time for record in self.records.values())
 
     def note_audit(self, event: Fields) -> None:
         """Keep an audit. In a traced run, one follows each command."""
@@ -254,6 +285,6 @@ class History:
                 number < it.sent and it.range == place.range and place.offset in it.offsets
                 for it in self.removals
             )
-            if is_removed or record.has_ttl:
+            if is_removed or record.has_ttl or (place and place.range in self.deleted):
                 expired.add(record.value)
         return expired

@@ -18,23 +18,26 @@ from malachi_model.checker.conform.servers.history import (
     Record,
     Segment,
 )
+from malachi_model.checker.conform.servers.vm import Fields
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.machine import invariants, rules
-from malachi_model.reference.machine.optional import groups
+from malachi_model.reference.machine.optional import audit, commands, groups
 from malachi_model.reference.machine.state import KEYSPACE_BITS, ROOT, TOPIC, Ack, Constants, State
 from malachi_model.reference.store import Log
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import BindTopicPolicy, CommitOffset, CreateTopic, Positions
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import (
     Broker,
     Count,
     Cursor,
     Offset,
     PolicyName,
+    Position,
     RangeId,
     SegmentId,
     Sequence,
@@ -50,23 +53,16 @@ OF_ANSWERS = (
 """These read only what clients were told, so they are checked after each answer."""
 OF_DISKS = (invariants.acknowledged_is_durable, invariants.delivered_is_final)
 """These read the disks too, and are checked after pauses and at rest."""
-AT_REST = (
-    invariants.consumer_catches_up,
-    invariants.new_consumer_catches_up,
-    invariants.produce_succeeds,
-    invariants.new_record_is_read,
+PASSING = (
+    groups.a_refresh_brings_the_settings.__name__,
+    commands.topic_stays_known.__name__,
+    audit.reads_fail_only_for_a_cause.__name__,
 )
-"""These let the machine's own clients act. Here, the real clients do that."""
+"""A violation of these passes by itself, so it has no consequences at rest."""
 SERVERS_STAY_UP = "servers_stay_up"
 HEALING_RESTORES_COPIES = "healing_restores_copies"
 RULES = cast("rules.Rules", Rules())
 TWO_NODES = 2
-
-
-def not_judged() -> list[str]:
-    """Return the names of the machine's invariants that nothing here feeds."""
-    judged = {*OF_ANSWERS, *OF_DISKS, *AT_REST}
-    return [it.__name__ for it in (*invariants.ALWAYS, *invariants.AT_REST) if it not in judged]
 
 
 def state_of(history: History, consumer: Consumer, withheld: Collection[str] = ()) -> State:
@@ -101,13 +97,13 @@ def _range_id(number: int) -> RangeId:
     return RangeId(TOPIC, Sequence(number))
 
 
-def with_disks(state: State, history: History) -> State:
+def with_disks(state: State, history: History, only: Collection[Segment] = ()) -> State:
     """Return the state with the segments and copies of the latest audit.
 
     A bad disk is no fault of the servers, so its copy counts with what it had before.
     """
     listed, state = {}, copy(state)
-    for segment in history.audit:
+    for segment in only or history.audit:
         segment_id = SegmentId(_range_id(segment.range), Sequence(segment.number))
         listed[segment_id] = _listing_of(segment)
         copies = {node: dict(records) for node, records in segment.copies.items()}
@@ -163,8 +159,8 @@ def _restricted(state: State, values: set[bytes]) -> State:
 
 def undone_changes(history: History) -> Iterator[tuple[Change, str]]:
     """Yield each confirmed change of a setting that the control plane has gone back behind."""
-    confirmed = [change for change in history.changes if change.is_confirmed]
-    if not confirmed:
+    confirmed = [it for it in history.changes if it.is_confirmed and it.root == history.root]
+    if not confirmed or history.deleted and not history.ranges:
         return
     stored = history.commands[-1].settings
     control, _ = RULES.command(vnodes.single(), CreateTopic(TOPIC, KEYSPACE_BITS))
@@ -189,6 +185,36 @@ def harm_of_outdated(nodes: Collection[str]) -> str | None:
     state = groups.WithGroup(RULES, True, vnodes.single(), Map(), Map())
     state.outdated = frozenset(nodes)
     return groups.a_refresh_brings_the_settings(state)
+
+
+def harms_of_answer(answer: Fields, history: History) -> Iterator[tuple[str, str]]:
+    """Yield each invariant that one answer violates by itself, with the harm."""
+    state = audit.WithReader(RULES, True, vnodes.single(), Map(), Map())
+    if answer.get("ranges") == [] and not history.has_move(["delete"]):
+        state.frontends = Map({answer["node"]: Frontend(Options(()), state.control)})
+        if harm := commands.topic_stays_known(state):
+            yield commands.topic_stays_known.__name__, harm
+    elif answer.get("error") == "invalid_position":
+        # Other errors may have a cause in the faults, but our consumers only use Malachi's cursors.
+        state.streams = (audit.Stream("a read", ROOT, error=Failed(answer["error"])),)
+        if harm := audit.reads_fail_only_for_a_cause(state):
+            yield audit.reads_fail_only_for_a_cause.__name__, harm
+    for value, position in (answer.get("keys") or {}).items():
+        # The machine's keyspace is smaller, so positions count from that of the record's key.
+        start, end = (Position(edge - position) for edge in answer["block"])
+        metadata = Metadata(ranges=Map({ROOT: vocabulary.Range(start, end, end - start)}))
+        state.control = replace(state.control, vnodes=Map({vnodes.DEFAULT_VNODE: metadata}))
+        state.streams = (audit.Stream("a read", ROOT, (vocabulary.Record(b"0", value.encode()),)),)
+        if harm := audit.ranges_keep_to_their_keys(state):
+            yield audit.ranges_keep_to_their_keys.__name__, harm
+
+
+def unheld_segments(history: History) -> Iterator[tuple[Segment, str]]:
+    """Yield each sealed segment of the latest audit whose last records no replica holds."""
+    state = state_of(history, Consumer(""))
+    for segment in history.audit:
+        if harm := invariants.sealed_records_are_held(with_disks(state, history, [segment])):
+            yield segment, harm
 
 
 def undelivered(history: History, consumer: Consumer) -> list[Record]:

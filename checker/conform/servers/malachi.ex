@@ -7,14 +7,16 @@ defmodule Scheduler.Driver do
   `Scheduler.Session` says what its public functions have to do.
   """
 
-  alias Malachi.BrokerServer
-  alias Malachi.Cluster.{HealCoordinator, MembershipServer, ReplicationServer, RetentionCoordinator}
+  alias Malachi.{BlockedRanges, BrokerServer}
+  alias Malachi.Cluster.{HashRing, HealCoordinator, MembershipServer, ReplicationServer}
+  alias Malachi.Cluster.{MetadataMachine, RingMachine}
   alias Scheduler.{Inside, Network, Raft}
 
   @metadata :scheduled_metadata
   @broker Malachi.LogBroker
   @group "g"
   @keyspace_bits 4
+  @denials ~w(invalid_position key_outside_range no_such_range no_such_topic retired)
 
   def server("broker"), do: @broker
   def server("store"), do: Malachi.LogReplication
@@ -27,17 +29,36 @@ defmodule Scheduler.Driver do
 
   def control_plane(setup) do
     {:ok, _} = Application.ensure_all_started(:telemetry)
-
-    machines = %{
-      @metadata => Malachi.Cluster.MetadataMachine,
-      Malachi.LogPolicies => Malachi.Cluster.PolicyMachine
-    }
-
-    Raft.serve(machines, &report_command(setup, &1))
+    Raft.serve(setup.nodes, &machine_of/1, &report_command(setup, &1))
   end
 
-  defp report_command(setup, %{cluster: @metadata, command: command, old: old, new: new} = applied) do
-    about = if tuple_size(command) > 1, do: old.segments[elem(command, 1)]
+  defp machine_of(Malachi.LogPolicies), do: Malachi.Cluster.PolicyMachine
+  defp machine_of(Malachi.LogRing), do: RingMachine
+  defp machine_of(Malachi.LogLease), do: Malachi.Cluster.LeaseMachine
+  defp machine_of(name), do: if(String.starts_with?("#{name}", "#{@metadata}"), do: MetadataMachine)
+
+  # What the control plane lists. During the split of a vnode, the topic may be on the new one.
+  defp listed(topic) do
+    vnodes =
+      case Raft.peek(Malachi.LogRing).topology do
+        nil -> [@metadata]
+        %{ring: ring, pending: pending} -> [owner(ring, topic) | List.wrap(pending[:new_vnode])]
+      end
+
+    states = Enum.map(vnodes, &Raft.peek/1)
+    Enum.find(states, hd(states), &is_map_key(&1.topics, topic))
+  end
+
+  defp owner(ring, topic), do: with({:ok, vnode} <- HashRing.route(ring, topic), do: vnode)
+
+  defp root(topic, metadata), do: metadata.ranges |> Map.keys() |> Enum.min(fn -> {topic, 0} end)
+
+  defp report_command(setup, %{machine: machine, command: command} = applied)
+       when machine in [MetadataMachine, RingMachine] do
+    new = listed(setup.topic)
+    old = Inside.get(:segments, %{})
+    Inside.put(:segments, new.segments)
+    about = if tuple_size(command) > 1, do: old[elem(command, 1)]
 
     Inside.report(%{
       kind: :command,
@@ -45,8 +66,8 @@ defmodule Scheduler.Driver do
       name: elem(command, 0),
       refusal: refusal(applied.reply),
       about: about && describe(about),
-      removed: for({id, it} <- Enum.sort(old.segments), new.segments[id] == nil, do: describe(it)),
-      changed: for({id, it} <- Enum.sort(new.segments), old.segments[id] != it, do: describe(it)),
+      removed: for({id, it} <- Enum.sort(old), new.segments[id] == nil, do: describe(it)),
+      changed: for({id, it} <- Enum.sort(new.segments), old[id] != it, do: describe(it)),
       settings: settings(setup.topic, new),
       starts: for({{_, range}, it} <- new.ranges, into: %{}, do: {range, it[:logical_start] || 0})
     })
@@ -57,7 +78,7 @@ defmodule Scheduler.Driver do
   defp report_command(_setup, _of_another_cluster), do: :ok
 
   defp settings(topic, metadata) do
-    position = metadata.committed_offsets[{@group, topic}][{topic, 0}]
+    position = metadata.committed_offsets[{@group, topic}][root(topic, metadata)]
     %{policy: metadata.topics[topic][:policy], position: position && elem(position, 1)}
   end
 
@@ -82,18 +103,21 @@ defmodule Scheduler.Driver do
     for flag <- flags, do: :ok = application.adopt_cluster_flag(flag)
     Malachi.Cluster.ClusterFlagsCache.put(flags)
 
+    topology = if Map.get(Map.new(setup.settings), :log_vnodes, 1) > 1, do: read_ring(setup.nodes)
+    vnodes = application.boot_vnodes(topology)
+
     log_servers = [
       {Task.Supervisor, name: Malachi.TaskSupervisor},
-      application.membership_child(setup.nodes, nil),
+      application.membership_child(setup.nodes, topology),
       application.replication_child(),
-      application.log_broker_child(@metadata, setup.nodes, @broker, directory, nil)
+      application.log_broker_child(@metadata, setup.nodes, @broker, directory, vnodes, topology)
     ]
 
     children =
       log_servers ++
         application.scrubber_children() ++
-        application.orphan_sweeper_children(@metadata, setup.nodes, nil) ++
-        [application.healer_child(), application.retention_child(@metadata), Malachi.ConsumeLimits]
+        application.orphan_sweeper_children(@metadata, setup.nodes, vnodes) ++
+        coordinators(setup.nodes, vnodes) ++ [Malachi.ConsumeLimits, Malachi.AuditLog]
 
     Process.flag(:trap_exit, true)
 
@@ -112,6 +136,26 @@ defmodule Scheduler.Driver do
     end
 
     System.halt(1)
+  end
+
+  # A node that cannot read the ring for a minute gives up.
+  defp read_ring(nodes) do
+    elem(Malachi.Application.boot_topology(@metadata, nodes), 0)
+  rescue
+    error in RuntimeError ->
+      Inside.report(%{kind: :not_started, reason: error.message})
+      System.halt(1)
+  end
+
+  defp coordinators(_nodes, nil) do
+    [Malachi.Application.healer_child(), Malachi.Application.retention_child(@metadata)]
+  end
+
+  defp coordinators(nodes, vnodes) do
+    Malachi.Cluster.LeaseWork.init()
+
+    Malachi.Application.coordinator_children(@metadata, vnodes) ++
+      [Malachi.Application.lease_holder_child(), Malachi.Application.split_coordinator_child(nodes)]
   end
 
   # Clients and operators
@@ -144,8 +188,16 @@ defmodule Scheduler.Driver do
   defp attempt(setup, request) do
     if Process.whereis(__MODULE__), do: perform(setup.topic, request), else: {:error, :not_listening}
   rescue
-    error in UndefinedFunctionError -> Inside.give_up(Exception.message(error))
-    error -> {:error, {:connection_crashed, error.__struct__}}
+    error in UndefinedFunctionError ->
+      # An older release may lack an operator's tool. The report then says so.
+      if request["do"] in ~w(delete purge seal-by-hand) do
+        {:error, :unsupported}
+      else
+        Inside.give_up(Exception.message(error))
+      end
+
+    error ->
+      {:error, {:connection_crashed, error.__struct__}}
   catch
     :exit, _reason -> {:error, :no_answer}
   end
@@ -154,12 +206,30 @@ defmodule Scheduler.Driver do
     fields =
       case result do
         {:ok, fields} -> fields
-        {:moved, :retired, targets} -> %{children: for({{_, range}, _} <- targets, do: range)}
+        {:moved, :retired, _targets} -> successors(request)
         {:moved, _reason, _targets} -> %{error: "moved"}
         {:error, reason} -> %{error: reason_text(reason)}
       end
 
+    fields = if fields[:error] in @denials, do: Map.merge(fields, belief(request)), else: fields
+
     Inside.report(Map.merge(fields, %{kind: :answer, id: request["id"]}))
+  end
+
+  # A client asks the control plane for the routes, here and in `route/2`.
+  defp successors(%{"topic" => topic} = request) do
+    ranges = listed(topic).ranges
+    children = for {{_, n}, it} <- ranges, List.last(it.parents) == {topic, request["range"]}, do: n
+    if children == [], do: %{error: "retired"}, else: %{children: Enum.sort(children)}
+  end
+
+  # What a node believes right after it has denied that something exists.
+  defp belief(%{"topic" => topic}) do
+    metadata = BrokerServer.metadata(@broker)
+    ranges = for {_, number} <- BrokerServer.active_range_ids(@broker, topic), do: number
+    %{ranges: ranges, segments: for({_, it} <- Enum.sort(metadata.segments), do: describe(it))}
+  catch
+    :exit, _reason -> %{}
   end
 
   defp reason_text(reason) when is_tuple(reason), do: reason_text(elem(reason, 0))
@@ -168,6 +238,11 @@ defmodule Scheduler.Driver do
 
   defp perform(topic, %{"do" => "create"}) do
     with {:ok, _} <- BrokerServer.create_topic(@broker, topic, @keyspace_bits), do: {:ok, %{}}
+  end
+
+  defp perform(topic, %{"do" => "delete"}) do
+    {_, root} = root(topic, listed(topic))
+    with :ok <- BrokerServer.delete_topic(@broker, topic, root), do: perform(topic, %{"do" => "create"})
   end
 
   defp perform(topic, %{"do" => "produce"} = request) do
@@ -188,7 +263,8 @@ defmodule Scheduler.Driver do
       case Malachi.ConsumeStreams.read_page(view, range, from, 100, 1_000_000, nil) do
         {:ok, page, _count} ->
           records = page.batches |> Enum.flat_map(&records(&1, page)) |> Enum.drop(page.skip)
-          {:ok, Map.merge(seen_in(view), %{records: records, cursor: Tuple.to_list(page.next)})}
+          cursor = Tuple.to_list(page.next)
+          {:ok, seen_in(view) |> Map.merge(placed(records, range)) |> Map.put(:cursor, cursor)}
 
         {:error, reason} ->
           {:ok, Map.put(seen_in(view), :error, reason_text(reason))}
@@ -196,19 +272,46 @@ defmodule Scheduler.Driver do
     end
   end
 
-  defp perform(topic, %{"do" => "split"}) do
-    with {:ok, _, _} <- BrokerServer.split_range(@broker, {topic, 0}), do: {:ok, %{}}
+  defp perform(topic, %{"do" => "split", "key" => key}) do
+    with {:ok, _, _} <- BrokerServer.split_range(@broker, route(topic, key)), do: {:ok, %{}}
+  end
+
+  # The new vnode's token lies between the topic and its present owner, so the topic moves.
+  defp perform(topic, %{"do" => "split-vnode"}) do
+    with %{ring: ring} <- Raft.peek(Malachi.LogRing).topology || {:error, :one_vnode},
+         %{holder: holder} when holder != nil <- Raft.peek(Malachi.LogLease),
+         at = Malachi.Keyspace.position_of(topic, ring.ring_size),
+         distance = Integer.mod(ring.tokens[owner(ring, topic)] - at, ring.ring_size),
+         token = rem(at + div(distance, 2), ring.ring_size),
+         nodes = for({_, node} <- Raft.lookup_members(@metadata), do: node),
+         coordinator = {Malachi.LogSplitCoordinator, holder},
+         :ok <- Malachi.Cluster.SplitCoordinator.split(coordinator, :"#{@metadata}_#{token}", token, nodes) do
+      {:ok, %{}}
+    else
+      {:error, reason} -> {:error, reason}
+      %{holder: nil} -> {:error, :no_lease_holder}
+    end
+  end
+
+  # The operator accepts no loss.
+  defp perform(topic, %{"do" => "seal-by-hand", "key" => key}) do
+    {_, range} = route(topic, key)
+
+    with {:ok, view} <- BlockedRanges.inspect_range(topic, range, nil),
+         {:ok, _} <- BlockedRanges.seal(view, %{unknown_loss: false, groups_beyond: []}, "operator") do
+      {:ok, %{}}
+    end
   end
 
   # What retention asks of its node when the active segments are too old.
-  defp perform(_topic, %{"do" => "roll"}) do
-    active = for {_, %{state: :active} = it} <- Enum.sort(Raft.peek(@metadata).segments), do: it
+  defp perform(topic, %{"do" => "roll"}) do
+    active = for {_, %{state: :active} = it} <- Enum.sort(listed(topic).segments), do: it
     :ok = BrokerServer.request_rolls(@broker, active)
     {:ok, %{}}
   end
 
   defp perform(_topic, %{"do" => "sweep"}) do
-    RetentionCoordinator.run_now(Malachi.LogRetention)
+    Malachi.Cluster.RetentionCoordinator.run_now(Malachi.LogRetention)
     {:ok, %{}}
   end
 
@@ -225,8 +328,8 @@ defmodule Scheduler.Driver do
   end
 
   # The group has one member, whose generation never changes.
-  defp perform(topic, %{"do" => "commit", "value" => offset}) do
-    positions = %{{topic, 0} => {0, offset}}
+  defp perform(topic, %{"do" => "commit", "range" => range, "value" => offset}) do
+    positions = %{{topic, range} => {0, offset}}
     with :ok <- BrokerServer.commit_offset(@broker, @group, topic, positions, 0), do: {:ok, %{}}
   end
 
@@ -240,7 +343,8 @@ defmodule Scheduler.Driver do
     segments = for {_, it} <- Enum.sort(metadata.segments), do: describe(it)
     {:ok, failed} = ReplicationServer.failed_segments(server("store"), Map.keys(metadata.segments))
     failed = for {{_, range}, number} <- Enum.sort(failed), do: [range, number]
-    look = %{members: Enum.sort(members), segments: segments, failed: failed}
+    rolls = length(Malachi.Broker.due_rolls(:sys.get_state(@broker).broker))
+    look = %{members: Enum.sort(members), segments: segments, failed: failed, rolls: rolls}
     {:ok, Map.put(look, :settings, settings(topic, metadata))}
   end
 
@@ -249,11 +353,12 @@ defmodule Scheduler.Driver do
     {:ok, %{}}
   end
 
+  defp position(key), do: Malachi.Keyspace.position_of(key, 2 ** @keyspace_bits)
+
   # A client asks the control plane for its routes. The machine's client asks its node.
   defp route(topic, key) do
-    position = Malachi.Keyspace.position_of(key, 2 ** @keyspace_bits)
-
-    routes = if Inside.get(:own_routes, false), do: BrokerServer.metadata(@broker), else: Raft.peek(@metadata)
+    position = position(key)
+    routes = if Inside.get(:own_routes, false), do: BrokerServer.metadata(@broker), else: listed(topic)
 
     Enum.find_value(routes.ranges, {topic, 0}, fn {id, range} ->
       if range.state == :active and position >= range.key_start and position < range.key_end, do: id
@@ -296,15 +401,24 @@ defmodule Scheduler.Driver do
     %{segments: segments, ends: Map.new(view.ends, fn {{_, range}, last} -> {range, last} end)}
   end
 
-  # Each is `[source, offset, value]`. The source counts the ancestors of the range that holds it.
+  # Each record is `[range, offset, value]`, and each key's position stands beside the range's own.
+  defp placed(records, {topic, _} = id) do
+    range = listed(topic).ranges[id]
+    sources = if range, do: range.parents ++ [id], else: []
+
+    %{
+      records: for({source, offset, it} <- records, do: [elem(Enum.at(sources, source, id), 1), offset, it.value]),
+      keys: range && Map.new(records, fn {_, _, it} -> {it.value, position(it.key)} end),
+      block: range && [range.key_start, range.key_end]
+    }
+  end
+
   defp records({nil, batch}, _page) do
-    for {{source, offset}, record, _} <- decode(batch, :positioned), do: [source, offset, record.value]
+    for {{source, offset}, record, _} <- decode(batch, :positioned), do: {source, offset, record}
   end
 
   defp records({base, batch}, page) do
-    for {{record, _}, offset} <- Enum.with_index(decode(batch, :plain), base) do
-      [page.source, offset, record.value]
-    end
+    for {{record, _}, offset} <- Enum.with_index(decode(batch, :plain), base), do: {page.source, offset, record}
   end
 
   defp decode(batch, layout) do
@@ -395,13 +509,13 @@ defmodule Scheduler.Driver do
 
   def audit(setup) do
     segments =
-      for {id, segment} <- Enum.sort(Raft.peek(@metadata).segments) do
+      for {id, segment} <- Enum.sort(listed(setup.topic).segments) do
         copies =
           for node <- setup.nodes,
               directory = Malachi.Storage.Layout.segment_directory("#{setup.root}/#{node}", id),
-              {:ok, names} <- [File.ls(directory)],
+              {:ok, names} <- [:prim_file.list_dir(directory)],
               into: %{} do
-            files = for name <- Enum.sort(names), do: {name, File.read!("#{directory}/#{name}")}
+            files = for name <- Enum.sort(names), do: {name, :prim_file.read_file("#{directory}/#{name}")}
             {node, stored(files, segment.start_offset, "#{setup.root}/audit")}
           end
 
@@ -415,7 +529,7 @@ defmodule Scheduler.Driver do
   defp stored(files, offset, scratch) do
     with nil <- Inside.get({files, offset}, nil) do
       File.mkdir!(scratch)
-      for {name, content} <- files, do: File.write!("#{scratch}/#{name}", content)
+      for {name, {:ok, content}} <- files, do: File.write!("#{scratch}/#{name}", content)
 
       records =
         case Malachi.Log.recover(scratch, base_offset: offset) do

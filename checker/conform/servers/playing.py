@@ -15,13 +15,16 @@ from malachi_model.checker.conform.servers.history import (
     Consumer,
     History,
     Record,
+    Segment,
     Settings,
     Violation,
+    segments_of,
 )
 from malachi_model.checker.conform.servers.schedules import (
     CONTROL_PLANE,
     FAULTS,
     KEYS,
+    REQUESTS,
     Move,
     Schedule,
     Setup,
@@ -51,6 +54,8 @@ class Run:
         self._patience = PATIENCE
         self._changes_judged = 0
         self._bad_disk: str | None = None
+        self.unsupported: set[str] = set()
+        """The requests that the code lacks."""
         self.cluster = Cluster(vm, setup, self._observe, is_traced=is_traced)
         self.clients = Clients(self.cluster, self.history, self._judge_answers)
         self._boot(setup)
@@ -71,9 +76,8 @@ class Run:
             self.cluster.start(node)
             self.cluster.run(setup.stagger)
         self.cluster.run(REFRESH_MS)
-        answers: list[Fields] = []
         for _ in range(PATIENCE):
-            self.clients.ask("n1", {"do": "create"}, answers.append)
+            answers = self._ask("n1", "create")
             self.cluster.run(REFRESH_MS)
             if answers and "error" not in answers[-1]:
                 return
@@ -90,6 +94,9 @@ class Run:
             self.history.note_command(event)
         elif kind == "answer":
             self.clients.note_answer(event)
+            for invariant, harm in judging.harms_of_answer(event, self.history):
+                about = {"node": event["node"], "error": event.get("error")}
+                self._fail(invariant, harm, view=segments_of(event), **about)
         elif kind == "crashed" and event["name"]:  # a task may fail, if its server deals with that
             harm = f"{event['name']} of {event['node']} crashed: {event['reason']}"
             self._fail(judging.SERVERS_STAY_UP, harm, node=event["node"], error=event["reason"])
@@ -107,17 +114,17 @@ class Run:
             self._make_progress(move)
         self._end_move(move)
 
-    def aim(self, seed: int, routine: Collection[str]) -> bool:
+    def aim(self, seed: int, skipped: Collection[str], ms: int) -> list[str]:
         """Run until a rare message is about to arrive, and note the move that repeats this.
 
-        Return False if none has come in a pass of healing.
+        Return the message's sender and receiver, or nothing if none has come in time.
         """
         time, position = self.cluster.time, len(self.history.events)
-        stop = self.cluster.run(PASS_MS, ["rare", seed, [*routine]])["stop"]
-        move = ("until", *stop[2:]) if stop else ("wait", PASS_MS)
+        stop = self.cluster.run(ms, ["rare", seed, [*skipped]])["stop"]
+        move = ("until", *stop[2:]) if stop else ("wait", ms)
         self._note_move(move, time, position)
         self._end_move(move)
-        return bool(stop)
+        return [*stop[:2]] if stop else []
 
     def _end_move(self, move: Move) -> None:
         if move[0] == "wait":
@@ -157,8 +164,8 @@ class Run:
                 clients.produce(*arguments)
             case "produce-ttl", node:
                 clients.produce(node, has_ttl=True)
-            case "append", node:
-                clients.produce(node, how="append")
+            case "append", *arguments:
+                clients.produce(*arguments, how="append")
             case "consume", node:
                 clients.consume(node, clients.consumer)
             case "commit", node:
@@ -167,11 +174,23 @@ class Run:
                 clients.bind(node)
             case "refresh", node:
                 clients.ask(node, {"do": "refresh"}, partial(self._judge_refresh, self._settings()))
-            case ("open" | "roll" | "sweep" | "purge" | "split") as name, node:
-                clients.ask(node, {"do": name, "key": KEYS[0]})
+            case name, node, *key if name in REQUESTS:
+                self._ask(node, name, *key)
             case _:
                 return False
         return True
+
+    def _ask(self, node: str, name: str, key: str = KEYS[0]) -> list[Fields]:
+        """Send a request that needs no client's state. Return the list that gets its answer."""
+        answers: list[Fields] = []
+
+        def note(answer: Fields) -> None:
+            answers.append(answer)
+            if answer.get("error") == "unsupported":
+                self.unsupported.add(name)
+
+        self.clients.ask(node, {"do": name, "key": key}, note)
+        return answers
 
     def _make_fault(self, move: Move) -> None:  # noqa: C901, PLR0912 - one case for each fault
         cluster = self.cluster
@@ -248,14 +267,19 @@ class Run:
         down = [node for node in cluster.nodes if node not in cluster.up]
         for node in down[1:] if may_stay_down else down:
             cluster.start(node)
-        cluster.run(2 * PASS_MS if self.history.has_faults else REFRESH_MS)
+        cluster.run(2 * PASS_MS if self.history.has_move() else REFRESH_MS)
         self._is_at_rest = True
+
+        if self.history.deleted and not self.history.ranges:
+            self._ask(min(cluster.up), "create")
+            cluster.run(REFRESH_MS)
 
         # Reading comes first, because a write can bring hidden records to light.
         self.clients.consumer.asking.clear()
-        for check in (self._check_reads, self._check_writes, self._check_healing):
+        checks = self._check_reads, self._check_writes, self._check_healing, self._check_rolls
+        for check in (*checks, self._check_split):
             check()
-            if self.violations:
+            if any(invariant not in judging.PASSING for invariant, _ in self.violations):
                 break  # more requests would only add consequences of what has gone wrong
         self._judge_disks()
         for change, harm in judging.undone_changes(self.history):
@@ -271,8 +295,7 @@ class Run:
     def _check_writes(self) -> None:
         nodes = sorted(self.cluster.up)
         for node in nodes:
-            self._write(node)
-            if self.violations:
+            if not self._write(node):
                 return
         self._catch_up(invariants.new_record_is_read.__name__, self.clients.consumer, nodes)
 
@@ -314,7 +337,7 @@ class Run:
         self._fail(invariant, harm, record, node=node, error=error, pages=tuple(consumer.pages))
         self._complete_violations()
 
-    def _write(self, node: str) -> None:
+    def _write(self, node: str) -> bool:
         answers: list[Fields] = []
 
         def is_acknowledged() -> bool:
@@ -328,13 +351,14 @@ class Run:
             last = answers[-1]["node"] if answers else node
             self._fail(invariants.produce_succeeds.__name__, harm, node=last, error=error)
         self._complete_violations()
+        return any("offset" in answer for answer in answers)
 
     def _check_healing(self) -> None:
         self.cluster.ask("audit")
         # Retention may go on sealing segments, which have had no time to heal.
         sealed = {segment.id for segment in self.history.audit if segment.end is not None}
 
-        def short() -> list[Any]:
+        def short() -> list[tuple[Segment, str]]:
             found = judging.short_of_copies(self.history, self.clients.look())
             return [(segment, harm) for segment, harm in found if segment.id in sealed]
 
@@ -345,6 +369,39 @@ class Run:
         if short() and not self._eventually(is_healed):
             for segment, harm in short():
                 self._fail(judging.HEALING_RESTORES_COPIES, harm, segment=segment)
+        for segment, harm in judging.unheld_segments(self.history):
+            self._fail(invariants.sealed_records_are_held.__name__, harm, segment=segment)
+        self._complete_violations()
+
+    def _check_rolls(self) -> None:
+        for node, look in self.clients.look().items():
+            active = {it.id for it in self.history.listed.values() if it.end is None}
+            if look.rolls and not self._eventually(partial(self._closes, node, active)):
+                harm = f"{node} has a pending roll that never ends, and can close no segment"
+                self._fail(invariants.owed_roll_blocks_nothing.__name__, harm, node=node)
+        self._complete_violations()
+
+    def _closes(self, node: str, segments: set[tuple[int, int]]) -> bool:
+        self._ask(node, "roll")
+        self.cluster.run(0)
+        return not any(it.end is None and it.id in segments for it in self.history.listed.values())
+
+    def _check_split(self) -> None:
+        """A topic can be split only once, so the seed picks the node."""
+        nodes = sorted(self.cluster.up)
+        node = nodes[self.history.setup.seed % len(nodes)]
+        answers: list[Fields] = []
+
+        def is_split() -> bool:
+            answer = self._ask(node, "split")
+            self.cluster.run(0)
+            answers.extend(answer)
+            return len(self.history.ranges) > 1 or "split" in self.unsupported
+
+        if len(self.history.ranges) == 1 and not self._eventually(is_split):
+            error = answers[-1].get("error") if answers else "no_answer"
+            harm = f"an operator cannot split the topic at {node}: it gets {error}"
+            self._fail(invariants.split_succeeds.__name__, harm, node=node, error=error)
             self._complete_violations()
 
     # Violations
@@ -362,7 +419,7 @@ class Run:
 
     def _judge_refresh(self, before: list[Settings], answer: Fields) -> None:
         # After a fault the refresh may have failed, and a new change may have overtaken it.
-        if "settings" in answer and not self.history.has_faults and self._settings() == before:
+        if "settings" in answer and not self.history.has_move((*FAULTS, "split-vnode")) and self._settings() == before:
             outdated = [answer["node"]] if answer["settings"] != before[-1] else []
             if harm := judging.harm_of_outdated(outdated):
                 self._fail(groups.a_refresh_brings_the_settings.__name__, harm, node=answer["node"])

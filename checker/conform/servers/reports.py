@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.conform.servers import judging, telling
+from malachi_model.checker.conform.servers import telling
 from malachi_model.checker.conform.servers.campaign import (
     CONTROL,
     GIVEN,
@@ -39,14 +39,7 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 
-NEVER_RUN = (
-    "the TCP protocol",
-    "group coordinators",
-    "several vnodes",
-    "deleting topics",
-    "legal holds",
-    "manual seals",
-)
+NEVER_RUN = ("the TCP protocol", "the members of a group", "legal holds")
 
 
 @dataclass(frozen=True)
@@ -192,8 +185,8 @@ def _limits(outcome: Outcome) -> Iterator[str]:
     if outcome.failure and outcome.request.base is None:
         yield "Only --base can show that your main branch lacks this violation."
     yield f"Not exercised: {listed([*unused, *NEVER_RUN])}."
-    if names := judging.not_judged():
-        yield f"Not judged: {listed(names)}."
+    if outcome.unsupported:
+        yield f"The code lacks {listed(sorted(outcome.unsupported))}."
 
 
 def _stored_results(outcome: Outcome) -> list[dict[str, Any]]:

@@ -45,8 +45,8 @@ PROGRESS = {
 REQUESTS = {
     "produce": Kind("NODE key count", "a client produces at {0}"),
     "produce-ttl": Kind("NODE", "a client produces a record with a TTL of 1 ms at {0}"),
-    "open": Kind("NODE", "a client opens a stream at {0}, and leaves it idle"),
-    "append": Kind("NODE", "a client appends on the stream that is open at {0}"),
+    "open": Kind("NODE key", "a client opens a stream at {0}, and leaves it idle"),
+    "append": Kind("NODE key", "a client appends on the stream that is open at {0}"),
     "consume": Kind("NODE", "the consumer asks {0} for a page"),
     "commit": Kind("NODE", "the consumer commits its position at {0}"),
     "bind": Kind("NODE", "an operator binds the topic to a new policy at {0}"),
@@ -54,7 +54,10 @@ REQUESTS = {
     "roll": Kind("NODE", "{0} finds the active segments too old"),
     "sweep": Kind("NODE", "retention runs at {0}"),
     "purge": Kind("NODE", "an operator purges the topic at {0}"),
-    "split": Kind("NODE", "an operator splits the topic's first range at {0}"),
+    "delete": Kind("NODE", "an operator deletes the topic at {0}, and creates it again"),
+    "seal-by-hand": Kind("NODE", "an operator orders a manual seal without loss at {0}"),
+    "split-vnode": Kind("NODE", "an operator asks {0} to split the topic's vnode"),
+    "split": Kind("NODE key", "an operator splits a range at {0}"),
 }
 FAULTS = {
     "hold": Kind("END END", "the link from {0} to {1} stalls"),

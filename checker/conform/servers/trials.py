@@ -7,7 +7,7 @@ from pathlib import Path
 
 from malachi_model.checker.conform.servers.builds import Build
 from malachi_model.checker.conform.servers.causes import causes_of
-from malachi_model.checker.conform.servers.drawing import Drawing, routine_labels
+from malachi_model.checker.conform.servers.drawing import CalmLabels, Drawing, calm_labels
 from malachi_model.checker.conform.servers.history import Violation
 from malachi_model.checker.conform.servers.playing import Run, play
 from malachi_model.checker.conform.servers.schedules import Move, Schedule
@@ -41,7 +41,7 @@ class Bench(ExitStack):
         super().__init__()
         self._base, self._scheduler, self._fixed = base, scheduler, fixed
         self._base_vm: Vm | None = None
-        self._routine: list[str] | None = None
+        self._labels: CalmLabels | None = None
         self.vm = self.enter_context(Vm(build, scheduler))
 
     def kill(self) -> None:
@@ -55,9 +55,9 @@ class Bench(ExitStack):
 
     def try_random(self, seed: str, moves: Collection[str]) -> Trial:
         """Play the random run of a seed, and judge it. Raises UndecidedError."""
-        if self._routine is None:
-            self._routine = routine_labels(self.vm)
-        return self.judge(Drawing(self.vm, seed, moves, self._routine).play())
+        if self._labels is None:
+            self._labels = calm_labels(self.vm, moves)
+        return self.judge(Drawing(self.vm, seed, moves, self._labels).play())
 
     def judge(self, run: Run) -> Trial:
         """Find the cause of each violation of a finished run. Raises UndecidedError."""

@@ -6,7 +6,7 @@ defmodule Scheduler.Driver do
   def server("store"), do: SmallLog.Store
   def server(_other), do: SmallLog.Broker
 
-  def control_plane(_setup), do: Raft.serve(%{order: SmallLog.Order}, fn _applied -> :ok end)
+  def control_plane(setup), do: Raft.serve(setup.nodes, fn :order -> SmallLog.Order end, fn _applied -> :ok end)
 
   def boot(setup, directory) do
     File.mkdir_p!(directory)

@@ -5,6 +5,9 @@ defmodule Scheduler.Raft do
   It is linearizable. A request and its reply cross links like any other message, so either can be
   late or lost, and a command can land after its sender has given up. The Python side cuts a node
   off from `cp` while that node cannot reach a majority.
+
+  Every cluster exists from the start, and has all nodes as its members. Its leader matters only
+  to code that asks for it.
   """
 
   alias Scheduler.{Inside, StandIn, World}
@@ -12,34 +15,41 @@ defmodule Scheduler.Raft do
   @server {__MODULE__, :cp}
 
   @doc """
-  Serves `machines`, a map from a cluster's name to its module. After each command, it calls
-  `watch` with a map of the `cluster`, `sender`, `command`, `reply`, and the states `old` and `new`.
+  Serves the clusters of some nodes. `machine_of` returns the module for a cluster's name, or nil.
+  After each command, `watch` gets a map of its `machine`, `sender`, `command` and `reply`.
   """
-  def serve(machines, watch) do
+  def serve(nodes, machine_of, watch) do
     StandIn.Erlang.register(__MODULE__, self())
-    for {name, module} <- machines, do: Inside.put({__MODULE__, name}, module.init(%{}))
-    loop(machines, watch, 1)
+    :ets.insert(World, {__MODULE__, nodes, machine_of})
+    loop(watch, 1)
   end
 
-  defp loop(machines, watch, index) do
+  defp loop(watch, index) do
     Inside.await(fn _ -> true end, :infinity)
 
     receive do
       {:"$gen_call", from, {:query, name, {module, function, arguments}}} ->
         reply(from, StandIn.Erlang.apply(module, function, arguments ++ [peek(name)]))
-        loop(machines, watch, index)
+        loop(watch, index)
+
+      {:"$gen_call", from, {:delete_cluster, name}} ->
+        reply(from, Inside.erase({__MODULE__, name}))
+        loop(watch, index)
 
       {:"$gen_call", {caller, _} = from, {_label, name, command}} ->
-        old = peek(name)
-        module = Map.fetch!(machines, name)
-        result = module.apply(meta(module, index), command, old)
-        {new, answer} = {elem(result, 0), elem(result, 1)}
-        Inside.put({__MODULE__, name}, new)
+        module = machine(name)
+        result = module.apply(meta(module, index), command, peek(name))
+        Inside.put({__MODULE__, name}, elem(result, 0))
         sender = StandIn.Erlang.node(caller)
-        watch.(%{cluster: name, sender: sender, command: command, reply: answer, old: old, new: new})
-        reply(from, answer)
-        loop(machines, watch, index + 1)
+        watch.(%{machine: module, sender: sender, command: command, reply: elem(result, 1)})
+        reply(from, elem(result, 1))
+        loop(watch, index + 1)
     end
+  end
+
+  defp machine(name) do
+    :ets.lookup_element(World, __MODULE__, 3).(name) ||
+      Inside.give_up("the stand-in for Raft has no cluster #{inspect(name)}")
   end
 
   defp meta(module, index) do
@@ -53,14 +63,38 @@ defmodule Scheduler.Raft do
   def peek(name) do
     case :ets.lookup(World, {:cp, {__MODULE__, name}}) do
       [{_, state}] -> state
-      [] -> Inside.give_up("the stand-in for Raft has no cluster #{inspect(name)}")
+      [] -> machine(name).init(%{})
     end
   end
 
-  # The functions of `:ra` and `:ra_directory`
+  # The functions of `:ra`, `:ra_counters`, `:ra_directory` and `:ra_leaderboard`
 
   def uid_of(_system, name), do: Atom.to_string(name)
   def restart_server(_system, _server), do: :ok
+  def counters({name, _}, _fields), do: %{effective_machine_version: machine(name).version()}
+  def lookup_members(name), do: for(node <- :ets.lookup_element(World, __MODULE__, 2), do: {name, node})
+
+  def lookup_leader(name) do
+    voters = for node <- Inside.request(:voters), do: {name, node}
+    Enum.min_by(voters, &:erlang.phash2/1, fn -> :undefined end)
+  end
+
+  def members({name, node} = server, _timeout \\ nil) do
+    voters = Inside.request(:voters)
+
+    if node in voters and Inside.here() in voters do
+      {:ok, lookup_members(name), lookup_leader(name)}
+    else
+      {:timeout, server}
+    end
+  end
+
+  def delete_cluster([{name, _} = server | _]) do
+    case call(server, {:delete_cluster, name}, 5_000) do
+      {:ok, _, leader} -> {:ok, leader}
+      _silence -> {:error, :timeout}
+    end
+  end
 
   def process_command({name, _} = server, command, timeout) do
     call(server, {elem(command, 0), name, command}, timeout)

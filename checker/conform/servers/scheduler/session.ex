@@ -78,6 +78,7 @@ defmodule Scheduler.Session do
   end
 
   defp execute(["request", node, request], world, setup) do
+    request = Map.put(request, "topic", setup.topic)
     World.launch(world, @nodes[node], driven(fn -> Driver.request(setup, request) end))
   end
 

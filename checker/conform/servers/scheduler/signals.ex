@@ -141,6 +141,11 @@ defmodule Scheduler.Signals do
     {Enum.filter(others, &connected?(world, here, &1)), world}
   end
 
+  def serve(world, _pid, :voters) do
+    running = world.up |> MapSet.difference(world.frozen) |> MapSet.delete(:cp)
+    {Enum.filter(running, &connected?(world, &1, :cp)), world}
+  end
+
   def serve(world, pid, {:timer, time, reference, to, message}) do
     action = {:send, world.homes[pid], to, message}
     {reference, %{world | timers: Clock.start(world.timers, reference, time, action)}}

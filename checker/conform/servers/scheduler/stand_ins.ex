@@ -196,6 +196,46 @@ defmodule Scheduler.StandIn.Timer do
   end
 end
 
+defmodule Scheduler.StandIn.Erpc do
+  @moduledoc false
+  alias Scheduler.{Inside, StandIn}
+
+  # The remote process exists at once, but it waits until the call has crossed the link.
+  def call(node, module, name, arguments, timeout \\ :infinity) do
+    worker = Inside.connect(node, fn -> serve(module, name, arguments) end)
+
+    case ask(worker, name, timeout) do
+      {:ok, result} -> result
+      {:throw, value, _stack} -> throw(value)
+      {:exit, reason, _stack} -> exit({:exception, reason})
+      {:error, reason, stack} -> :erlang.error({:exception, reason, stack})
+    end
+  end
+
+  defp ask(nil, _name, _timeout), do: :erlang.error({:erpc, :noconnection})
+
+  defp ask(worker, name, timeout) do
+    StandIn.Erlang.apply(:gen_server, :call, [worker, name, timeout])
+  catch
+    :exit, {:timeout, _} -> :erlang.error({:erpc, :timeout})
+    :exit, _ -> :erlang.error({:erpc, :noconnection})
+  end
+
+  defp serve(module, name, arguments) do
+    Inside.await(fn _ -> true end, :infinity)
+    from = receive do: ({:"$gen_call", from, _} -> from)
+
+    result =
+      try do
+        {:ok, StandIn.Erlang.apply(module, name, arguments)}
+      catch
+        kind, reason -> {kind, reason, __STACKTRACE__}
+      end
+
+    StandIn.Erlang.apply(:gen, :reply, [from, result])
+  end
+end
+
 defmodule Scheduler.StandIn.Global do
   @moduledoc false
   alias Scheduler.{Clock, Inside}

@@ -38,6 +38,7 @@ defmodule Scheduler.World do
 
   def setup do
     Process.register(self(), __MODULE__)
+    Process.flag(:min_heap_size, 100_000)
     :ets.new(__MODULE__, [:named_table, :public])
     Clock.setup()
     %__MODULE__{}
@@ -154,10 +155,12 @@ defmodule Scheduler.World do
   defp take_turn(world, pid) do
     cond do
       not is_map_key(world.processes, pid) -> world
-      pid in world.frozen or world.homes[pid] in world.frozen -> %{world | parked: [pid | world.parked]}
+      frozen?(world, pid) or frozen?(world, world.homes[pid]) -> %{world | parked: [pid | world.parked]}
       true -> answer(world, pid, :ok)
     end
   end
+
+  defp frozen?(world, subject), do: MapSet.member?(world.frozen, subject)
 
   defp answer(world, pid, answer) do
     send(pid, {Inside.tag(), answer})
