@@ -16,6 +16,7 @@ defmodule Scheduler.Driver do
   @broker Malachi.LogBroker
   @group "g"
   @keyspace_bits 4
+  @patience_ms 10_000
   @denials ~w(invalid_position key_outside_range no_such_range no_such_topic retired)
 
   def server("broker"), do: @broker
@@ -100,7 +101,12 @@ defmodule Scheduler.Driver do
     for {key, value} <- defaults ++ setup.settings, do: Application.put_env(:malachi, key, value)
     :ok = application.ensure_data_format(directory)
     flags = if setup.settings[:batch_format], do: [:batch_format], else: []
-    for flag <- flags, do: :ok = application.adopt_cluster_flag(flag)
+
+    # Here and below, v0.29 lacks some of what v0.30 has.
+    if function_exported?(application, :adopt_cluster_flag, 1) do
+      for flag <- flags, do: :ok = application.adopt_cluster_flag(flag)
+    end
+
     Malachi.Cluster.ClusterFlagsCache.put(flags)
 
     topology = if Map.get(Map.new(setup.settings), :log_vnodes, 1) > 1, do: read_ring(setup.nodes)
@@ -110,6 +116,7 @@ defmodule Scheduler.Driver do
       {Task.Supervisor, name: Malachi.TaskSupervisor},
       application.membership_child(setup.nodes, topology),
       application.replication_child(),
+      %{id: :ring, start: {__MODULE__, :await_ring, [setup.nodes]}},
       application.log_broker_child(@metadata, setup.nodes, @broker, directory, vnodes, topology)
     ]
 
@@ -117,7 +124,8 @@ defmodule Scheduler.Driver do
       log_servers ++
         application.scrubber_children() ++
         application.orphan_sweeper_children(@metadata, setup.nodes, vnodes) ++
-        coordinators(setup.nodes, vnodes) ++ [Malachi.ConsumeLimits, Malachi.AuditLog]
+        coordinators(setup.nodes, vnodes) ++
+        Enum.filter([Malachi.ConsumeLimits, Malachi.AuditLog], &Code.ensure_loaded?/1)
 
     Process.flag(:trap_exit, true)
 
@@ -138,7 +146,12 @@ defmodule Scheduler.Driver do
     System.halt(1)
   end
 
-  # A node that cannot read the ring for a minute gives up.
+  # As in a release, the broker starts once the node has read the ring. It tries for a minute.
+  def await_ring(nodes) do
+    read_ring(nodes)
+    :ignore
+  end
+
   defp read_ring(nodes) do
     elem(Malachi.Application.boot_topology(@metadata, nodes), 0)
   rescue
@@ -262,7 +275,8 @@ defmodule Scheduler.Driver do
     with {:ok, from, view, _reporter} <- BrokerServer.fetch_range(@broker, range, start, 0) do
       case Malachi.ConsumeStreams.read_page(view, range, from, 100, 1_000_000, nil) do
         {:ok, page, _count} ->
-          records = page.batches |> Enum.flat_map(&records(&1, page)) |> Enum.drop(page.skip)
+          batches = page[:batches] || [{nil, page.batch}]
+          records = batches |> Enum.flat_map(&records(&1, page)) |> Enum.drop(page.skip)
           cursor = Tuple.to_list(page.next)
           {:ok, seen_in(view) |> Map.merge(placed(records, range)) |> Map.put(:cursor, cursor)}
 
@@ -369,9 +383,18 @@ defmodule Scheduler.Driver do
     headers = if ttl, do: [{"malachi-ttl-ms", Integer.to_string(ttl)}], else: []
     records = for value <- values, do: Malachi.Log.Record.new(value, key: key, headers: headers)
 
-    with {:ok, placements} <- BrokerServer.append(@broker, range, records) do
-      [{{_, number}, {first, _last}}] = Map.to_list(placements)
-      {:ok, %{range: number, offset: first}}
+    sent = BrokerServer.send_stream_produce(@broker, range, records, :batch, :gen_server.reqids_new(), %{})
+
+    case :gen_server.receive_response(sent, @patience_ms, true) do
+      {{:reply, {{:ok, placements}, _load}}, _, _} ->
+        [{{_, number}, {first, _last}}] = Map.to_list(placements)
+        {:ok, %{range: number, offset: first}}
+
+      {{:reply, {refusal, _load}}, _, _} ->
+        refusal
+
+      _silence ->
+        {:error, :no_answer}
     end
   end
 
