@@ -39,7 +39,7 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 
-NEVER_RUN = ("the TCP protocol", "the members of a group", "legal holds")
+NEVER_RUN = ("the TCP protocol", "the members of a group", "legal holds", "rebalancing")
 
 
 @dataclass(frozen=True)
