@@ -157,7 +157,9 @@ class Clients:
 
         change.root = self._history.root
         changes.append(change)
-        self.ask(change.node, {"do": request, "range": change.root, "value": change.value}, answered)
+        self.ask(
+            change.node, {"do": request, "range": change.root, "value": change.value}, answered
+        )
 
     def look(self) -> dict[str, Look]:
         """Return what each node believes, if it says so at once."""

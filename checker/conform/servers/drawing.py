@@ -176,7 +176,13 @@ class Drawing:
         random, cluster = self._random, self.run.cluster
         if self._has_priorities and random.random() < PRIORITIES:
             self._make("priorities", random.randrange(1, 1000))
-        episodes = {self._race: 8, self._delay: 3, self._uneven_copies: 3, self._repair: 2, self._calm: 2}
+        episodes = {
+            self._race: 8,
+            self._delay: 3,
+            self._uneven_copies: 3,
+            self._repair: 2,
+            self._calm: 2,
+        }
         if "seal-by-hand" in self._requests:
             episodes[self._blocked_range] = 8
         _pick(random, episodes)()
@@ -320,6 +326,8 @@ class Drawing:
             case "NODE NUMBER":
                 numbers = range(1, len(self.run.history.records) + 2)
                 sealed = [it for it in numbers if self.run.is_sealed(f"rec-{it}")]
-                self._make(name, node, random.choice(sealed if sealed and name == "damage" else numbers))
+                self._make(
+                    name, node, random.choice(sealed if sealed and name == "damage" else numbers)
+                )
             case _:
                 self._make(name, node)

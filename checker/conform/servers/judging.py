@@ -30,7 +30,6 @@ from malachi_model.reference.store import Log
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import BindTopicPolicy, CommitOffset, CreateTopic, Positions
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import (
     Broker,
     Count,
@@ -196,7 +195,7 @@ def harms_of_answer(answer: Fields, history: History) -> Iterator[tuple[str, str
             yield commands.topic_stays_known.__name__, harm
     elif answer.get("error") == "invalid_position":
         # Other errors may have a cause in the faults, but our consumers only use Malachi's cursors.
-        state.streams = (audit.Stream("a read", ROOT, error=Failed(answer["error"])),)
+        state.streams = (audit.Stream("a read", ROOT, error=answer["error"]),)
         if harm := audit.reads_fail_only_for_a_cause(state):
             yield audit.reads_fail_only_for_a_cause.__name__, harm
     for value, position in (answer.get("keys") or {}).items():

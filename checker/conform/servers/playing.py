@@ -419,7 +419,11 @@ class Run:
 
     def _judge_refresh(self, before: list[Settings], answer: Fields) -> None:
         # After a fault the refresh may have failed, and a new change may have overtaken it.
-        if "settings" in answer and not self.history.has_move((*FAULTS, "split-vnode")) and self._settings() == before:
+        if (
+            "settings" in answer
+            and not self.history.has_move((*FAULTS, "split-vnode"))
+            and self._settings() == before
+        ):
             outdated = [answer["node"]] if answer["settings"] != before[-1] else []
             if harm := judging.harm_of_outdated(outdated):
                 self._fail(groups.a_refresh_brings_the_settings.__name__, harm, node=answer["node"])
