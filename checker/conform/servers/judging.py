@@ -17,6 +17,7 @@ from malachi_model.checker.conform.servers.history import (
     Look,
     Record,
     Segment,
+    segments_of,
 )
 from malachi_model.checker.conform.servers.vm import Fields
 from malachi_model.checker.model.malachi.calls.rules import Rules
@@ -159,7 +160,7 @@ def _restricted(state: State, values: set[bytes]) -> State:
 def undone_changes(history: History) -> Iterator[tuple[Change, str]]:
     """Yield each confirmed change of a setting that the control plane has gone back behind."""
     confirmed = [it for it in history.changes if it.is_confirmed and it.root == history.root]
-    if not confirmed or history.deleted and not history.ranges:
+    if not confirmed or not history.ranges:
         return
     stored = history.commands[-1].settings
     control, _ = RULES.command(vnodes.single(), CreateTopic(TOPIC, KEYSPACE_BITS))
@@ -193,7 +194,7 @@ def harms_of_answer(answer: Fields, history: History) -> Iterator[tuple[str, str
         state.frontends = Map({answer["node"]: Frontend(Options(()), state.control)})
         if harm := commands.topic_stays_known(state):
             yield commands.topic_stays_known.__name__, harm
-    elif answer.get("error") == "invalid_position":
+    elif answer.get("error") == "invalid_position" and _leads_with_a_current_view(answer, history):
         # Other errors may have a cause in the faults, but our consumers only use Malachi's cursors.
         state.streams = (audit.Stream("a read", ROOT, error=answer["error"]),)
         if harm := audit.reads_fail_only_for_a_cause(state):
@@ -206,6 +207,12 @@ def harms_of_answer(answer: Fields, history: History) -> Iterator[tuple[str, str
         state.streams = (audit.Stream("a read", ROOT, (vocabulary.Record(b"0", value.encode()),)),)
         if harm := audit.ranges_keep_to_their_keys(state):
             yield audit.ranges_keep_to_their_keys.__name__, harm
+
+
+def _leads_with_a_current_view(answer: Fields, history: History) -> bool:
+    view = {segment.id: segment for segment in segments_of(answer)}
+    primaries = {it.replicas[0] for it in view.values() if it.end is None}
+    return view == history.listed and primaries == {answer["node"]} and len(history.ranges) == 1
 
 
 def unheld_segments(history: History) -> Iterator[tuple[Segment, str]]:

@@ -61,11 +61,11 @@ defmodule Scheduler.Disk do
     end
   end
 
-  @doc "Flips the bits of one byte, in the last place where a file below `directory` has `text`."
+  @doc "Flips the bits of one byte, in the last place where a file below `directory` has `text`, and no digit after it."
   def damage(directory, text) do
     for path <- files_below(directory),
         content = File.read!(path),
-        {at, _} <- content |> :binary.matches(text) |> Enum.take(-1) do
+        [{at, _}] <- Enum.take(Regex.scan(~r/#{text}(?![0-9])/, content, return: :index), -1) do
       <<before::binary-size(at), byte, rest::binary>> = content
       File.write!(path, [before, Bitwise.bxor(byte, 255), rest])
     end
