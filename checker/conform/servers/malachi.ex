@@ -117,7 +117,7 @@ defmodule Scheduler.Driver do
       application.membership_child(setup.nodes, topology),
       application.replication_child(),
       %{id: :ring, start: {__MODULE__, :await_ring, [setup.nodes]}},
-      application.log_broker_child(@metadata, setup.nodes, @broker, directory, vnodes, topology)
+      broker_child([@metadata, setup.nodes, @broker, directory, vnodes], topology)
     ]
 
     children =
@@ -144,6 +144,12 @@ defmodule Scheduler.Driver do
     end
 
     System.halt(1)
+  end
+
+  # v0.28.3 takes no topology.
+  defp broker_child(arguments, topology) do
+    more = if function_exported?(Malachi.Application, :log_broker_child, 6), do: [topology], else: []
+    apply(Malachi.Application, :log_broker_child, arguments ++ more)
   end
 
   # As in a release, the broker starts once the node has read the ring. It tries for a minute.

@@ -104,7 +104,7 @@ defmodule Scheduler.Raft do
     call(server, {:query, name, query}, timeout)
   end
 
-  def local_query({name, _} = server, query, _timeout) do
+  def local_query({name, _} = server, query, _timeout \\ nil) do
     {:ok, {{0, 0}, query.(peek(name))}, server}
   end
 
