@@ -42,6 +42,13 @@ WORKLOADS = {
 }
 """Requests that belong together. Each needs its first, and every run also produces and consumes."""
 REQUESTS = [*dict.fromkeys(" ".join(WORKLOADS).split())]
+PRELUDES = {
+    "commit": ("produce", "consume"),
+    "sweep": ("roll",),
+    "append": ("open",),
+    "refresh": ("bind",),
+}
+"""What gives a request something to do."""
 FAULTS = {
     "hold": 3,
     "drop": 3,
@@ -76,12 +83,13 @@ PAUSES_MS = {0: 6, 12: 1, 300: 1, REFRESH_MS: 3, 2_500: 1, PASS_MS: 2}
 TOPICS = ("t", "u", "v", "w", "x", "y")
 
 SMALL_SEGMENTS, GROUP_COMMIT, BATCH_FORMAT, SEVERAL_VNODES = 0.4, 0.15, 0.3, 0.05
-ROLLS_BY_AGE, EXPIRY, PRIORITIES, LAST_OUTAGE = 0.15, 0.15, 0.4, 0.12
+ROLLS_BY_AGE, EXPIRY, PRIORITIES, CALM_START, LAST_OUTAGE = 0.15, 0.15, 0.4, 0.5, 0.12
 """The shares of the runs that have each."""
-AIMED, RESTART, MEND = 0.55, 0.35, 0.3
+AIMED, MEND = 0.55, 0.3
 FAULT, FAULT_AT_A_RARE_MESSAGE, ONE_MORE_FAULT = 0.45, 0.8, 0.35
 """The chances in an episode."""
 MOSTLY = 0.75
+MOST_CALLS = 6
 
 
 def draw_setup(random: Random, requests: Collection[str] = (), *, may_shard: bool = True) -> Setup:
@@ -154,6 +162,8 @@ class Drawing:
         self._requests = [it for it in (*workloads, "produce", "consume") if it in allowed]
         self._faults = _some(random, FAULTS, allowed, 4)
         self._has_priorities = random.random() < PRIORITIES
+        self._restart = random.choice((0, 0.3, 0.8))
+        self._recent: list[str] = []
         self.run = Run(vm, draw_setup(random, self._requests, may_shard="split-vnode" in allowed))
 
     def play(self) -> Run:
@@ -164,7 +174,9 @@ class Drawing:
             self._request("produce")
             self._make("wait", random.choice((0, 12, REFRESH_MS)))
             self._request(random.choice(("consume", "roll", "open")))
-        for _ in range(random.randint(2, 7)):
+        if random.random() < CALM_START:
+            self._calm()
+        for _ in range(random.randint(1, 5)):
             self._episode()
         # Whatever a run has done must also be right without what the nodes keep in memory.
         if "outage" in self._allowed and random.random() < LAST_OUTAGE:
@@ -177,17 +189,17 @@ class Drawing:
         if self._has_priorities and random.random() < PRIORITIES:
             self._make("priorities", random.randrange(1, 1000))
         episodes = {
-            self._race: 8,
-            self._delay: 3,
-            self._uneven_copies: 3,
+            self._race: 6,
+            self._delay: 4,
+            self._uneven_copies: 4,
             self._repair: 2,
-            self._calm: 2,
+            self._calm: 1,
         }
         if "seal-by-hand" in self._requests:
             episodes[self._blocked_range] = 8
         _pick(random, episodes)()
         down = [node for node in cluster.nodes if node not in cluster.up]
-        if down and random.random() < RESTART:
+        if down and random.random() < self._restart:
             self._make("start", random.choice(down))
         if random.random() < MEND:
             self._make("mend")
@@ -232,9 +244,9 @@ class Drawing:
         """A batch misses some followers, and something happens before they catch up."""
         random = self._random
         self._request("produce")
-        waiting = self.run.cluster.waiting
-        if not waiting or CONTROL_PLANE in waiting[0]:
-            self.run.aim(random.randrange(1000), self._labels.idle, 0)
+        for _ in range(MOST_CALLS):  # a segment may have to be opened first
+            if any(CONTROL_PLANE in message for message in self.run.cluster.waiting):
+                self._make("step", 1)
         for name in _some(random, {"drop": 2, "blip": 1}, self._allowed):
             self._fault(name)
         self._make("wait", 0)
@@ -275,14 +287,16 @@ class Drawing:
         self.run.make(move)
 
     def _node(self) -> str:
-        return self._random.choice(sorted(self.run.cluster.up) or self.run.cluster.nodes)
+        """Return a node that is up. Those of the latest requests are likelier."""
+        up = sorted(self.run.cluster.up) or self.run.cluster.nodes
+        return self._random.choice([*up, *(it for it in self._recent[-3:] if it in up)])
 
     def _replica(self) -> str:
         """Return a node that has a segment, and as often its primary as any follower."""
         segments = [*self.run.history.listed.values()]
         if not segments:
             return self._node()
-        replicas = self._random.choice(segments).replicas
+        replicas = self._random.choice((segments[-1], self._random.choice(segments))).replicas
         return self._random.choice((replicas[0], self._random.choice(replicas[1:] or replicas)))
 
     def _request(self, name: str = "", node: str = "") -> None:
@@ -290,13 +304,17 @@ class Drawing:
         name, node = name or random.choice(self._requests or ["wait"]), node or self._node()
         if name not in self._allowed:
             return
-        if name == "commit":
-            self._request("produce")
-            self._make("wait", 0)
-            self._request("consume")
-            self._make("wait", 0)
-        if name == "append":
-            node = self._replica()
+        if random.random() < MOSTLY:
+            for earlier in PRELUDES.get(name, ()):
+                self._request(earlier)
+                self._make("wait", 0)
+        listed = self.run.history.listed
+        if name == "append" and listed:
+            node = listed[max(listed)].replicas[0]  # a stream stays open only at the primary
+        elif name == "sweep":
+            self._make("wait", random.choice((12, REFRESH_MS)))
+            node = min(self.run.cluster.up, default=node)  # retention works only at the leader
+        self._recent.append(node)
         arguments: Move = (node, random.choice(KEYS), random.choice((1, 1, 2)))
         self._make(name, *arguments[: len(KINDS[name].arguments.split())])
         if name == "split-vnode" and random.random() < MOSTLY:
