@@ -80,6 +80,8 @@ NODES = {1: 1, 2: 1, 3: 10, 4: 8, 5: 1}
 """Only with a fourth node is there a spare, to which healing can copy."""
 SERVERS = {"store": 4, "broker": 5, "healer": 1, "membership": 1}
 PAUSES_MS = {0: 6, 12: 1, 300: 1, REFRESH_MS: 3, 2_500: 1, PASS_MS: 2}
+TTL_GRACE_MS = 61_000
+"""Retention keeps a segment for a minute after its last TTL has run out."""
 TOPICS = ("t", "u", "v", "w", "x", "y")
 
 SMALL_SEGMENTS, GROUP_COMMIT, BATCH_FORMAT, SEVERAL_VNODES = 0.4, 0.15, 0.3, 0.05
@@ -113,6 +115,8 @@ def draw_setup(random: Random, requests: Collection[str] = (), *, may_shard: boo
         settings["log_vnodes"] = 2
     # Only five nodes can lose most copies of a segment, and keep the majority of Raft.
     nodes = MOST_NODES if "seal-by-hand" in requests else _pick(random, NODES)
+    if "produce-ttl" in requests and random.random() < MOSTLY:
+        nodes = 1  # a minute of gossip would cost as much as several runs
     stagger = random.choice((0, 130, 330))
     return Setup(nodes, random.choice(TOPICS), random.randrange(1000), stagger, settings)
 
@@ -177,6 +181,11 @@ class Drawing:
         if random.random() < CALM_START:
             self._calm()
         for _ in range(random.randint(1, 5)):
+            self._episode()
+        if "produce-ttl" in self._requests and len(self.run.cluster.nodes) == 1:
+            self._calm()
+            self._make("wait", TTL_GRACE_MS)
+            self._request("sweep")
             self._episode()
         # Whatever a run has done must also be right without what the nodes keep in memory.
         if "outage" in self._allowed and random.random() < LAST_OUTAGE:

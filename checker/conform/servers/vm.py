@@ -18,8 +18,8 @@ SOURCES = sorted((Path(__file__).parent / "scheduler").glob("*.ex"))
 MALACHI_DRIVER = Path(__file__).parent / "malachi.ex"
 DRIVER_BEAM = "Elixir.Scheduler.Driver.beam"
 VM_FLAGS = "+S 1 +SDcpu 1 +SDio 1 +sbwt none +sbwtdcpu none +sbwtdio none +IOs false -noinput"
-"""Only one process runs at a time anyway, and an idle scheduler must not spin. It waits for each file
-operation, and wakes up faster if it does not poll for input meanwhile."""
+"""Only one process runs at a time anyway, and an idle scheduler must not spin. It waits for each
+file operation, and wakes up faster if it does not poll for input meanwhile."""
 IGNORED_VARIABLES = ("ERL_LIBS", "ERL_FLAGS", "ERL_AFLAGS", "ERL_ZFLAGS", "ELIXIR_ERL_OPTIONS")
 """These could put the tested modules on the code path, or give the VM a name and so a port."""
 RAM_DISK = Path("/dev/shm")  # noqa: S108 - it only gets a folder with a random name

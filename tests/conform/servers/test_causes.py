@@ -83,7 +83,17 @@ def unwritable(error, **fields):
 SPLIT = {"n1": Look(("n1",), ()), "n2": Look(("n2", "n3"), ())}
 LIVE = {node: ALL_ALIVE[node] for node in ("n2", "n3")}
 SEALED = segment(1, 1, 1, length=1)
+FORGOTTEN = violation("topic_stays_known", node="n2")
+MISPLACED = violation("ranges_keep_to_their_keys")
 REUSED = violation("offsets_are_unique", record=record(1, 0))
+
+
+def command(name, sender="n1"):
+    return Command(0, sender, name, None, None, (), (), {})
+
+
+def refused(*view):
+    return violation("reads_fail_only_for_a_cause", error="invalid_position", view=view)
 
 
 def unhealed(*ends):
@@ -123,6 +133,12 @@ CASES = {
         [seal(segment(2, 1, 1, length=2))],
         ["thin-tail"],
     ),
+    "unread-vnode": (FORGOTTEN, [command("extract_topic")], ["unread-vnode"]),
+    "no topic has moved": (FORGOTTEN, [command("begin_migration")], []),
+    "split-ids": (MISPLACED, [command("split_range"), command("split_range", "n2")], ["split-ids"]),
+    "splits at one node": (MISPLACED, [command("split_range"), command("split_range")], []),
+    "refused-cursor": (refused(segment(number=1, start=1)), [removal(SEALED)], ["refused-cursor"]),
+    "a sealed end is listed": (refused(SEALED, segment(number=1, start=1)), [removal(SEALED)], []),
     "a crash": (violation("servers_stay_up", looks=SPLIT), ["isolate n1"], []),
 }
 
@@ -172,3 +188,67 @@ def test_a_later_record_at_a_removed_offset_has_not_expired():
     history = history_of(records=records, removals=[Removal(0, range(1), sent=1)])
 
     assert history.expired() == {"rec-1"}
+
+
+def described(**fields):
+    return {"range": 0, "number": 0, "start": 0, "length": None, "replicas": NODES, **fields}
+
+
+def note(history, name, *, time=0, changed=(), removed=(), ranges=(0,)):
+    event = {"name": name, "time": time, "sender": "n1", "refusal": None, "about": None}
+    listed = {"changed": changed, "removed": removed, "starts": dict.fromkeys(ranges, 0)}
+    history.note_command(event | listed | {"settings": {}})
+
+
+@pytest.mark.parametrize(
+    ("settings", "name", "ranges", "expected"),
+    [
+        ({"retention_max_age_ms": 100}, "delete_segment", [0], {"rec-1"}),
+        ({"retention_max_age_ms": 101}, "delete_segment", [0], set()),
+        ({}, "delete_segment", [0], set()),
+        ({}, "retire_topic", [], {"rec-1"}),
+        ({}, "extract_topic", [], set()),
+    ],
+    ids=["old enough", "too young", "no limit", "a deleted topic", "a topic that a split loses"],
+)
+def test_a_removal_excuses_a_record_only_if_it_was_due(settings, name, ranges, expected):
+    history = History(Setup(settings=settings), records={"rec-1": record(1, 0)})
+    note(history, "seal_segment", changed=[described(length=1)])
+
+    note(history, name, time=100, removed=[described(length=1)], ranges=ranges)
+
+    assert history.expired() == expected
+
+
+REFUSAL = {"error": "invalid_position", "segments": [described()]}
+
+
+@pytest.mark.parametrize(
+    ("answer", "moves", "expected"),
+    [
+        ({"ranges": []}, [], ["topic_stays_known"]),
+        ({"ranges": []}, ["delete n1"], []),
+        ({"ranges": [0]}, [], []),
+        (REFUSAL, [], ["reads_fail_only_for_a_cause"]),
+        (REFUSAL | {"node": "n2"}, [], []),
+        (REFUSAL | {"segments": []}, [], []),
+        ({"block": [8, 16], "keys": {"rec-1": 8, "rec-2": 15}}, [], []),
+        ({"block": [8, 16], "keys": {"rec-1": 7}}, [], ["ranges_keep_to_their_keys"]),
+        ({"block": [4, 8], "keys": {"rec-1": 8}}, [], ["ranges_keep_to_their_keys"]),
+    ],
+)
+def test_one_answer_can_be_a_violation(answer, moves, expected):
+    history = history_of(*moves)
+    note(history, "register_segment", changed=[described()])
+
+    found = judging.harms_of_answer({"node": "n1"} | answer, history)
+
+    assert [invariant for invariant, _ in found] == expected
+
+
+def test_each_seal_beyond_all_copies_is_a_violation_of_its_own():
+    held, short = segment(2, 1, 1, length=2), segment(3, 3, 2, number=1, start=2, length=2)
+
+    found = judging.unheld_segments(History(Setup(), audits=[(0, (held, short))]))
+
+    assert [it for it, _ in found] == [short]
