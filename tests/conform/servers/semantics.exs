@@ -163,6 +163,19 @@ Code.put_compiler_option(:debug_info, true)
           {receive(do: (:wanted -> :got), after: (2 -> :timeout)), mailbox()}
         end
 
+        def a_remote_call_returns_or_fails do
+          calls = [{:abs, [-1]}, {:throw, [:ball]}, {:exit, [:gone]}, {:error, [:bad]}]
+
+          for {name, arguments} <- calls do
+            try do
+              :erpc.call(node(), :erlang, name, arguments, 60_000)
+            catch
+              :error, {:exception, reason, _stack} -> {:error, reason}
+              kind, reason -> {kind, reason}
+            end
+          end
+        end
+
         def requests_are_in_flight_together do
           {:ok, server} = GenServer.start(Programs, 0)
           requests = for request <- [:ping, :crash], do: :gen_server.send_request(server, request)

@@ -83,6 +83,7 @@ def unwritable(error, **fields):
 SPLIT = {"n1": Look(("n1",), ()), "n2": Look(("n2", "n3"), ())}
 LIVE = {node: ALL_ALIVE[node] for node in ("n2", "n3")}
 SEALED = segment(1, 1, 1, length=1)
+EXPIRY = [opening(segment()), removal(SEALED)]
 FORGOTTEN = violation("topic_stays_known", node="n2")
 MISPLACED = violation("ranges_keep_to_their_keys")
 REUSED = violation("offsets_are_unique", record=record(1, 0))
@@ -137,8 +138,8 @@ CASES = {
     "no topic has moved": (FORGOTTEN, [command("begin_migration")], []),
     "split-ids": (MISPLACED, [command("split_range"), command("split_range", "n2")], ["split-ids"]),
     "splits at one node": (MISPLACED, [command("split_range"), command("split_range")], []),
-    "refused-cursor": (refused(segment(number=1, start=1)), [removal(SEALED)], ["refused-cursor"]),
-    "a sealed end is listed": (refused(SEALED, segment(number=1, start=1)), [removal(SEALED)], []),
+    "refused-cursor": (refused(segment(number=1, start=1)), EXPIRY, ["refused-cursor"]),
+    "a sealed end is listed": (refused(SEALED, segment(number=1, start=1)), EXPIRY, []),
     "a crash": (violation("servers_stay_up", looks=SPLIT), ["isolate n1"], []),
 }
 

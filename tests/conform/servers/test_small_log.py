@@ -91,7 +91,7 @@ def test_the_programs_of_otp_behave_as_on_the_plain_vm(tmp_path):
     )
 
     rows = [line.split("\t") for line in ended.stdout.splitlines()]
-    assert len(rows) == 18
+    assert len(rows) == 19
     assert {name: scheduled for name, _, scheduled in rows} == {name: it for name, it, _ in rows}
 
 
