@@ -36,6 +36,8 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.reference.releases import NEWEST, release_for
 
 DEFAULT_SECONDS = 60
+RUNS_PER_SECOND = 3
+"""Of one core, roughly. Only the progress bar needs it."""
 STORED, CONTROL, GIVEN, RANDOM = "stored schedule", "control", "given schedule", "random run"
 ONE_VARIATION_IN = 3
 """Of so many random runs, one varies the stored schedule of a bug that is said to be fixed."""
@@ -224,7 +226,7 @@ class Workers:
         for thread in threads:
             thread.start()
         try:
-            METER.expect({RANDOM: 1})
+            METER.expect({STORED: len(self._fixed_tasks), RANDOM: self._expected_runs()})
             while (alive := [it for it in threads if it.is_alive()]) and not REQUEST.is_made:
                 self._show_progress()
                 alive[0].join(BREATH)
@@ -267,10 +269,18 @@ class Workers:
         self._outcome.undecided = f"the {task.kind} ({task.name})", str(ending)
         return None
 
+    def _expected_runs(self) -> float:
+        request = self._outcome.request
+        in_time = request.seconds * len(self._benches) * RUNS_PER_SECOND
+        return (
+            0 if request.schedules else min(in_time, inf if request.runs is None else request.runs)
+        )
+
     def _show_progress(self) -> None:
         request = self._outcome.request
         with self._lock:
             runs, total = self._outcome.played[RANDOM], self._outcome.played.total()
+        METER.advance(STORED, (total - runs) / len(self._fixed_tasks) if self._fixed_tasks else 1)
         if self._search_began is None:
             METER.show(f"{total} of {counted(len(self._fixed_tasks), 'schedule')}")
         else:
