@@ -293,7 +293,8 @@ defmodule Scheduler.Driver do
   end
 
   defp perform(topic, %{"do" => "split", "key" => key}) do
-    with {:ok, _, _} <- BrokerServer.split_range(@broker, route(topic, key)), do: {:ok, %{}}
+    range = if key, do: route(topic, key), else: root(topic, listed(topic))
+    with {:ok, _, _} <- BrokerServer.split_range(@broker, range), do: {:ok, %{}}
   end
 
   # The new vnode's token lies between the topic and its present owner, so the topic moves.

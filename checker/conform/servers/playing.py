@@ -174,13 +174,15 @@ class Run:
                 clients.bind(node)
             case "refresh", node:
                 clients.ask(node, {"do": "refresh"}, partial(self._judge_refresh, self._settings()))
+            case "split", node:
+                self._ask(node, "split", None)
             case name, node, *key if name in REQUESTS:
                 self._ask(node, name, *key)
             case _:
                 return False
         return True
 
-    def _ask(self, node: str, name: str, key: str = KEYS[0]) -> list[Fields]:
+    def _ask(self, node: str, name: str, key: str | None = KEYS[0]) -> list[Fields]:
         """Send a request that needs no client's state. Return the list that gets its answer."""
         answers: list[Fields] = []
 
