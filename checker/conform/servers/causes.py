@@ -235,9 +235,10 @@ def thin_tail(seen: Evidence) -> bool:
         if now is None or 2 * len(holders) > len(sealed.replicas):
             continue
         is_unreadable = all(now.end_at(node) < end for node in violation.looks)
-        is_blocked = (
-            violation.invariant in UNREAD and seen.place and sealed.start <= seen.place.offset
-        )
+        # A page that reaches such a segment fails as a whole, with the records before it.
+        has_failed = violation.error in {"sealed_segment_unreadable", "unreachable"}
+        is_behind = seen.place and sealed.start <= seen.place.offset
+        is_blocked = violation.invariant in UNREAD and (is_behind or has_failed)
         is_unhealed = violation.segment is not None and violation.segment.id == sealed.id
         if is_unreadable and (is_blocked or is_unhealed):
             return True

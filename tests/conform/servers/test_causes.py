@@ -84,6 +84,7 @@ SPLIT = {"n1": Look(("n1",), ()), "n2": Look(("n2", "n3"), ())}
 LIVE = {node: ALL_ALIVE[node] for node in ("n2", "n3")}
 SEALED = segment(1, 1, 1, length=1)
 EXPIRY = [opening(segment()), removal(SEALED)]
+THIN = segment(3, 2, 2, number=1, start=1, length=2)
 FORGOTTEN = violation("topic_stays_known", node="n2")
 MISPLACED = violation("ranges_keep_to_their_keys")
 REUSED = violation("offsets_are_unique", record=record(1, 0))
@@ -95,6 +96,11 @@ def command(name, sender="n1"):
 
 def refused(*view):
     return violation("reads_fail_only_for_a_cause", error="invalid_position", view=view)
+
+
+def before_a_thin_tail(error):
+    fields = {"record": record(1, 0), "error": error, "looks": LIVE, "audit": (THIN,)}
+    return violation("new_consumer_catches_up", **fields)
 
 
 def unhealed(*ends):
@@ -134,6 +140,12 @@ CASES = {
         [seal(segment(2, 1, 1, length=2))],
         ["thin-tail"],
     ),
+    "a page that reaches a thin tail": (
+        before_a_thin_tail("unreachable"),
+        [seal(THIN)],
+        ["thin-tail"],
+    ),
+    "an empty page before it": (before_a_thin_tail(None), [seal(THIN)], []),
     "unread-vnode": (FORGOTTEN, [command("extract_topic")], ["unread-vnode"]),
     "no topic has moved": (FORGOTTEN, [command("begin_migration")], []),
     "split-ids": (MISPLACED, [command("split_range"), command("split_range", "n2")], ["split-ids"]),
