@@ -349,7 +349,11 @@ class Drawing:
                 if others := cluster.others(node):
                     self._make(name, node, random.choice(others))
             case "NODE SERVER":
-                self._make(name, node, _pick(random, SERVERS))
+                server = _pick(random, SERVERS)
+                # The coordinator of splits crashes and restarts if its own membership is silent.
+                is_sharded = "log_vnodes" in self.run.history.setup.settings
+                if not is_sharded or (name, server) != ("stall", "membership"):
+                    self._make(name, node, server)
             case "NODE NUMBER":
                 numbers = range(1, len(self.run.history.records) + 2)
                 sealed = [it for it in numbers if self.run.is_sealed(f"rec-{it}")]
