@@ -330,6 +330,12 @@ class Drawing:
             self._make("step", random.randrange(40))
             self._request()
 
+    def _disturb_server(self, name: str, node: str, server: str) -> None:
+        # The coordinator of splits crashes and restarts if its own membership is silent.
+        is_sharded = "log_vnodes" in self.run.history.setup.settings
+        if not is_sharded or (name, server) != ("stall", "membership"):
+            self._make(name, node, server)
+
     def _fault(self, name: str, ends: Sequence[str] = (), node: str = "") -> None:
         """Make a fault at a node, or mostly at the ends of a message that is under way."""
         random, cluster = self._random, self.run.cluster
@@ -349,11 +355,7 @@ class Drawing:
                 if others := cluster.others(node):
                     self._make(name, node, random.choice(others))
             case "NODE SERVER":
-                server = _pick(random, SERVERS)
-                # The coordinator of splits crashes and restarts if its own membership is silent.
-                is_sharded = "log_vnodes" in self.run.history.setup.settings
-                if not is_sharded or (name, server) != ("stall", "membership"):
-                    self._make(name, node, server)
+                self._disturb_server(name, node, _pick(random, SERVERS))
             case "NODE NUMBER":
                 numbers = range(1, len(self.run.history.records) + 2)
                 sealed = [it for it in numbers if self.run.is_sealed(f"rec-{it}")]
