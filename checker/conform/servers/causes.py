@@ -19,6 +19,7 @@ SKIPPED = {*HIDDEN, "keys_keep_their_order"}
 UNWRITABLE = "produce_succeeds"
 FAILED_READ = "reads_fail_only_for_a_cause"
 UNDONE = "confirmed_settings_stay"
+RECOVERY_MS = 2_200
 
 CAUSES: dict[str, Callable[[Evidence], bool]] = {}
 
@@ -43,9 +44,13 @@ def causes_of(violation: Violation, history: History) -> list[str]:
 @cause
 def expired_range(seen: Evidence) -> bool:
     """A node has opened a range without segments below the end of one that had expired."""
-    if not seen.history.has_move() or seen.violation.change:
-        return False  # or else the node would have seen the expired segment
+    if seen.violation.change:
+        return False
     for removal, expired in seen.removals():
+        # Without a fault, every node has recovered a sealed end within two refreshes.
+        sealed_at = (command.time for command, it in seen.seals() if it.id == expired.id)
+        if not seen.history.has_move() and removal.time > min(sealed_at, default=0) + RECOVERY_MS:
+            continue
         for command in seen.commands():
             listed = [it for it in command.audit if it.range == expired.range]
             is_only = len(listed) == 1 and command.changed and command.about is None
@@ -285,6 +290,22 @@ def lasting_partition(seen: Evidence) -> bool:
     return seen.has_move("cut", "isolate", "hold", "mute", "freeze", "stall") and any(
         one not in looks[other].members and other not in looks[one].members
         for one, other in combinations(looks, 2)
+    )
+
+
+@cause
+def partial_view(seen: Evidence) -> bool:
+    """A node has sealed a segment that its view lacks, and has sent a consumer on to the next."""
+    place = seen.place
+    if seen.violation.invariant not in SKIPPED or place is None:
+        return False
+    return any(
+        page.node == command.sender
+        and page.time >= command.time
+        and min((it.number for it in page.view), default=0) > sealed.number
+        for command, sealed in seen.seals()
+        for page in seen.violation.pages
+        if sealed.range == place.range and place.offset < (sealed.end or 0) and not page.error
     )
 
 

@@ -351,3 +351,17 @@ def stale_replay(run: Played) -> bool:
         and {*run.times_of("bind", own.node)} & {*run.times_of("refresh", own.node)}
         for own, newer in combinations(run.history.changes, 2)
     )
+
+
+@trigger
+def partial_view(run: Played) -> bool:
+    """A third node has rolled a segment as soon as that was open, and leads the next one."""
+    commands = run.history.commands
+    openings = [(it, it.changed[0]) for it in commands if it.changed and it.about is None]
+    return any(
+        (opening.time, first.id) == (seal.time, sealed.id)
+        and seal.sender not in {opening.sender, first.replicas[0]}
+        and (second.number, second.replicas[0]) == (first.number + 1, seal.sender)
+        for (opening, first), (_, second) in combinations(openings, 2)
+        for seal, sealed in run.whole.seals()
+    )

@@ -103,6 +103,11 @@ def before_a_thin_tail(error):
     return violation("new_consumer_catches_up", **fields)
 
 
+def skipped_at(node):
+    page = Page(99, node, 0, (), None, (segment(number=1, start=1),), {0: 1})
+    return violation("keys_keep_their_order", record=record(1, 0), pages=(page,))
+
+
 def unhealed(*ends):
     short = segment(*ends, length=2)
     return violation("healing_restores_copies", segment=short, looks=LIVE, audit=(short,))
@@ -146,6 +151,18 @@ CASES = {
         ["thin-tail"],
     ),
     "an empty page before it": (before_a_thin_tail(None), [seal(THIN)], []),
+    "partial-view": (skipped_at("n1"), [seal(SEALED)], ["partial-view"]),
+    "another node has sealed": (skipped_at("n2"), [seal(SEALED)], []),
+    "an expiry before a recovery": (
+        REUSED,
+        [opening(segment()), seal(SEALED), removal(SEALED), opening(segment())],
+        ["expired-range"],
+    ),
+    "an expiry long after the seal": (
+        replace(REUSED, time=9_999),
+        [opening(segment()), seal(SEALED), *[None] * 3_000, removal(SEALED), opening(segment())],
+        [],
+    ),
     "unread-vnode": (FORGOTTEN, [command("extract_topic")], ["unread-vnode"]),
     "no topic has moved": (FORGOTTEN, [command("begin_migration")], []),
     "split-ids": (MISPLACED, [command("split_range"), command("split_range", "n2")], ["split-ids"]),
