@@ -171,7 +171,7 @@ defmodule Scheduler.Driver do
   end
 
   defp coordinators(nodes, vnodes) do
-    Malachi.Cluster.LeaseWork.init()
+    if Code.ensure_loaded?(Malachi.Cluster.LeaseWork), do: Malachi.Cluster.LeaseWork.init()
 
     Malachi.Application.coordinator_children(@metadata, vnodes) ++
       [Malachi.Application.lease_holder_child(), Malachi.Application.split_coordinator_child(nodes)]
