@@ -15,7 +15,9 @@ from malachi_model.spec.commands import (
     CreateTopic,
     DeleteTopic,
     RegisterSegment,
+    ReplaceSegmentReplicas,
     SealSegment,
+    SetSegmentReplicas,
     SplitRange,
 )
 from malachi_model.spec.maps import Map
@@ -231,6 +233,18 @@ def test_a_repeated_commit_is_journaled_and_a_known_one_is_not_replayed(release,
 
     assert node.front.journal == (CommitOffset("g", "t", AT_ONE),) * entries
     assert node.replayed_on(node.others(SplitRange(R0)).log).committed["g", "t"] == kept
+
+
+def test_a_replay_leaves_out_a_move_whose_old_replicas_are_no_longer_listed():
+    """[TDY-36] The frontend has put b2 first, and another one has then replaced b3 by b4."""
+    node = Node(NEW, RegisterSegment(R0, S0, ("b1", "b2", "b3"), 0), SealSegment(S0, 0, 0, 0))
+    older = node.log
+    move = ReplaceSegmentReplicas(S0, ("b2", "b1", "b3"), ("b1", "b2", "b3"), 0)
+    node.call("apply_heal_reply", (move,))
+    newer = node.others(SetSegmentReplicas(S0, ("b2", "b1", "b4"))).log
+
+    assert node.replayed_on(older).segments[S0].replica_set == ("b2", "b1", "b3")
+    assert node.replayed_on(newer).segments[S0].replica_set == ("b2", "b1", "b4")
 
 
 def test_a_replay_still_raises_a_position():

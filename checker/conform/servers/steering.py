@@ -26,7 +26,6 @@ from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import ROOT, Ranking, State, Step
 from malachi_model.reference.store import Log
-from malachi_model.spec.commands import ReplaceSegmentReplicas
 from malachi_model.spec.vocabulary import SegmentId, Sequence
 
 FOLLOWED = (
@@ -96,8 +95,6 @@ def simplifications(stride: Stride) -> Iterator[str]:
     """Yield the reasons why the model means to take a step differently. See spec/today.md."""
     before, step, after = stride
     view = before.rules.metadata(before.frontends[step.frontend])
-    if _replays_an_outdated_move(stride):
-        yield "a real refresh does not replay a move whose old replicas are no longer listed"
     if step.action is actions.replicate:
         yield from _simplifications_of_replicate(stride)
     if step.action is actions.seal_highest and step.restarts == before.restarts[step.frontend]:
@@ -115,21 +112,6 @@ def simplifications(stride: Stride) -> Iterator[str]:
     is_behind_consumer = any(range_id not in view.ranges for range_id in before.cursors)
     if is_behind_consumer and after.delivered != before.delivered:
         yield "a real consumer that knows of a split does not go back to the parent"
-
-
-def _replays_an_outdated_move(stride: Stride) -> bool:
-    """Whether a refresh has put a failover's order over replicas that have changed since."""
-    before, step, after = stride
-    front, listed = after.frontends[step.frontend], before.metadata.segments
-    known = after.rules.metadata(front).segments
-    return any(
-        isinstance(move, ReplaceSegmentReplicas)
-        and move not in (front.journal or ())
-        and move.segment_id in listed.keys() & known.keys()
-        and listed[move.segment_id].replica_set not in {move.expected, move.replica_set}
-        and known[move.segment_id].replica_set == move.replica_set
-        for move in before.frontends[step.frontend].journal or ()
-    )
 
 
 def _simplifications_of_replicate(stride: Stride) -> Iterator[str]:

@@ -94,11 +94,15 @@ def compare_the_old_set(
     decide: Callable[[View, Command], tuple[View, CommandReply]], view: View, request: Command
 ) -> tuple[View, CommandReply]:
     """[TDY-36] Refuse a move whose old set is no longer listed. Unlike REP-15, count no moves."""
-    if isinstance(request, ReplaceSegmentReplicas):
-        segment = vnodes.merged(view).segments.get(request.segment_id)
-        if segment is not None and segment.replica_set != request.expected:
-            return view, repairs.SET_CHANGED
+    if isinstance(request, ReplaceSegmentReplicas) and is_outdated(request, view):
+        return view, repairs.SET_CHANGED
     return decide(view, request)
+
+
+def is_outdated(move: ReplaceSegmentReplicas, view: View) -> bool:
+    """[TDY-36] Whether a view lists other replicas than those that a move names."""
+    segment = vnodes.merged(view).segments.get(move.segment_id)
+    return segment is not None and segment.replica_set != move.expected
 
 
 # The replicas after healing (a0b26e64)

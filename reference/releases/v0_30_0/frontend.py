@@ -11,10 +11,17 @@ from malachi_model.reference import placing, ranges, vnodes
 from malachi_model.reference.calling import Commanded
 from malachi_model.reference.frontend import CommandFun, Frontend, PolicyFun, no_policy
 from malachi_model.reference.refreshing import never_back
-from malachi_model.reference.releases.v0_30_0 import opening, topics
+from malachi_model.reference.releases.v0_30_0 import coordinator, opening, topics
 from malachi_model.reference.repair_table import Changes
 from malachi_model.reference.vnodes import View, metadata_of
-from malachi_model.spec.commands import Command, CommitOffset, CreateTopic, DeleteTopic, Positions
+from malachi_model.spec.commands import (
+    Command,
+    CommitOffset,
+    CreateTopic,
+    DeleteTopic,
+    Positions,
+    ReplaceSegmentReplicas,
+)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Migrating, Ok
 from malachi_model.spec.truth import Listing
@@ -71,7 +78,7 @@ def replay_entries(
     front: Frontend,
     entries: Iterable[Command],
 ) -> Frontend:
-    """[TDY-26, TDY-31, TDY-34] Replay a journal, which also has entries that are no commands."""
+    """[TDY-26, TDY-31, TDY-34, TDY-36] Replay a journal. Not all its entries are commands."""
     for entry in topics.without_deleted(tuple(entries)):
         match entry:
             case opening.LearnSegment():
@@ -83,6 +90,8 @@ def replay_entries(
             case DeleteTopic():
                 view = topics.follow_delete(front.view, entry)
             case CommitOffset() if _raises_nothing(front, entry):
+                continue
+            case ReplaceSegmentReplicas() if coordinator.is_outdated(entry, front.view):
                 continue
             case _:
                 front = replay(front, (entry,))
