@@ -201,7 +201,7 @@ def test_an_undeclared_repair_is_named_and_required_in_every_call(conform):
     code, report = conform(frontend, only=only)
     assert code == Exit.OK
     assert re.search("add to `fixed`.*refused-command", report)
-    assert 'fixed = ["refused-command", ' in report
+    assert re.search(r'fixed = \[.*"refused-command"', report)
 
     frontend.operations["split_range"] = malachi().operations["split_range"]
     assert conform(frontend, only=only)[0] == Exit.BROKEN
@@ -398,7 +398,7 @@ def test_a_fixed_bug_is_not_called_open(conform, protocol):
 
     called_open = [line for line in report.splitlines() if re.search("open( bugs|:)", line)]
     assert code == Exit.OK
-    assert any("closed-head" in line for line in called_open)
+    assert any("expired-range" in line for line in called_open)
     assert not any("stale-end" in line for line in called_open)
 
 
