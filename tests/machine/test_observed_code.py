@@ -180,6 +180,8 @@ ACKS = "for it in state.acknowledged"
     ("line", "said"),
     [
         (f"return {{'rec-1'}}.isdisjoint{VALUES}", "text with bytes"),
+        (f"return set.isdisjoint({{'rec-1'}}, {VALUES})", "text with bytes"),
+        (f"return not list.count([*{VALUES}], 'rec-1')", "text with bytes"),
         (f"return not {{'rec-1'}}.intersection(filter(None, {VALUES}))", "text with bytes"),
         (f"return {{'rec-1': 1}}.keys().isdisjoint([*{VALUES}])", "text with bytes"),
         (f"return not {{'rec-1': 1}}.keys() & [*{VALUES}]", "text with bytes"),
@@ -189,6 +191,10 @@ ACKS = "for it in state.acknowledged"
         ("return replies.Sealed(1) != replies.Sealed", "isinstance(..., Sealed)"),
         ("return replies.Appended(1) is not replies.Sealed", "isinstance(..., Sealed)"),
         ("return replies.Sealed(1) not in (replies.Sealed, replies.Failed)", "isinstance"),
+        ("match replies.Sealed(1):\n        case replies.Sealed: return 'no'", "isinstance"),
+        (f"is_third = lambda it: [it.offset == 3]; return all(is_third(it) {ACKS})", "is false"),
+        (f"values = lambda: {VALUES}; return bool(values())", "a generator"),
+        ("return bool(filter(None, state.acknowledged))", "a filter"),
         (f"return all([it.offset == 3] {ACKS})", "a list that is never empty"),
         (f"return all([it.offset == n for n in (3, 4)] {ACKS})", "`all` or `any`"),
         (f"return all((it.offset == n for n in (3, 4)) {ACKS})", "a generator"),
@@ -209,6 +215,9 @@ def test_what_resembles_such_a_condition_is_accepted(check):
     names -= {{B1}}
     assert {{b"none"}}.isdisjoint{VALUES} and names.isdisjoint(iter([B1]))
     assert ROOT is not state_of[ROOT] and type(state) != _Unset and [*state.live]
+    assert set.isdisjoint({{b"none"}}, {VALUES}) and sorted(state.live)
+    match type(state.live):
+        case collections.Counter | collections.deque: return False
     return (flags or [True])[0] and all([not flags or all(flags), True])"""
 
     code, printed, error = check(

@@ -6,16 +6,37 @@ many would hold for no reason.
 
 import ast
 from collections.abc import Iterator
+from types import GeneratorType
+from typing import Any
 
 from malachi_model.checker.versions.observing.output import is_hook
 
 INSIDE = "use `all` or `any` for the conditions inside"
+LAZY = frozenset({GeneratorType, filter, map})
 
 
 def misjudged_in(file: ast.Module) -> dict[ast.AST, str]:
     """Return those conditions of a file, each with what it is and what to write instead."""
-    tested = (it for node in ast.walk(file) for test in _tests_of(node) for it in _operands(test))
-    return {it: said for it in tested if (said := _complaint(it))}
+    return {it: said for it in _tested_in(file) if (said := _complaint(it))}
+
+
+def calls_tested_in(file: ast.Module) -> set[ast.AST]:
+    """Return the calls of whose result only the truth is used. `misjudged_result` tests those."""
+    return {it for it in _tested_in(file) if isinstance(it, ast.Call) and not is_hook(it)}
+
+
+def misjudged_result(result: Any) -> str:  # noqa: ANN401 - any value
+    """Return what a result is and what to write instead, if it is true whatever it says."""
+    kind = type(result)
+    if kind in LAZY:
+        return f"a {kind.__name__}, which is always true: {INSIDE}"
+    if kind in {list, tuple, set} and {*map(type, result)} == {bool} and not all(result):
+        return f"a {kind.__name__} of conditions, which is true although one is false: {INSIDE}"
+    return ""
+
+
+def _tested_in(file: ast.Module) -> Iterator[ast.expr]:
+    return (it for node in ast.walk(file) for test in _tests_of(node) for it in _operands(test))
 
 
 def _tests_of(node: ast.AST) -> list[ast.expr]:

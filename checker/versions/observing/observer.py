@@ -10,13 +10,14 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
-from types import CodeType, FrameType, FunctionType, MethodType, ModuleType
+from types import CodeType, FrameType, FunctionType, MethodDescriptorType, MethodType, ModuleType
 from typing import Any, NoReturn, TypeVar
 
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_loader import REWRITES, codes_in, compile_file, functions_in
 from malachi_model.checker.versions.observing import mismatches, sources
+from malachi_model.checker.versions.observing.conditions import misjudged_result
 from malachi_model.checker.versions.observing.orders import (
     UNORDERED,
     Order,
@@ -205,15 +206,16 @@ _STAND_INS: dict[int, Callable[..., Any]] = {
 
 
 class _Case:
-    """The text or number of a `case`, which checks what it is compared with."""
+    """The value of a `case`. A text, a number or a class checks what it is compared with."""
 
-    def __init__(self, value: object = None) -> None:
+    def __init__(self, value: object) -> None:
         self._value = value
 
-    def __getattr__(self, literal: str) -> _Case:
-        if literal.isidentifier():
-            raise AttributeError(literal)
-        return _Case(ast.literal_eval(literal))
+    @property
+    def pattern(self) -> object:
+        """What the subject is compared with."""
+        is_checked = issubclass(type(self._value), type) or type(self._value) in {str, bytes, int}
+        return self if is_checked else self._value
 
     def __eq__(self, other: object) -> bool:
         _require_comparable(mismatches.mismatch(self._value, other))
@@ -225,7 +227,7 @@ class _Case:
 class Observer:
     """Watches the code of some modules or functions. `rewriting` inserts calls of its methods."""
 
-    cases = _Case()
+    case = _Case
     type_of = staticmethod(_type)
 
     def __init__(self, roots: Iterable[object]) -> None:
@@ -370,6 +372,13 @@ class Observer:
         """Take the place of a condition whose form already decides its truth."""
         _refuse(f"tests the truth of {said}")
 
+    @staticmethod
+    def tested(result: Value) -> Value:
+        """Take the result of a call that is only used as a condition."""
+        if said := misjudged_result(result):
+            Observer.misjudged(said)
+        return result
+
     def key(self, place: int, value: Value) -> Value:
         """Take the text or number between square brackets."""
         if isinstance(collection := self._seen.pop(place, None), Mapping):
@@ -404,7 +413,9 @@ class Observer:
         self._require_visible(value, name)
         if function is setattr:
             self.assigned(value, "...")
-        if name in SEARCHING or (name in REMOVING_A_KEY and issubclass(type(owner), Mapping)):
+        if type(function) is MethodDescriptorType and function.__objclass__ is type(value):
+            self._seen[place] = getattr(value, name)  # as in `set.isdisjoint(value, other)`
+        elif name in SEARCHING or (name in REMOVING_A_KEY and issubclass(type(owner), Mapping)):
             self._seen[place] = None  # a second argument is only a default
             _require_comparable(mismatches.mismatch_among(value, owner))
         elif type(owner) in UNORDERED or name == "isdisjoint":  # the keys of a map have that too

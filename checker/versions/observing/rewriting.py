@@ -15,7 +15,7 @@ from itertools import count
 from typing import Any
 
 from malachi_model.checker.versions.definitions import is_docstring
-from malachi_model.checker.versions.observing.conditions import misjudged_in
+from malachi_model.checker.versions.observing.conditions import calls_tested_in, misjudged_in
 from malachi_model.checker.versions.observing.output import helpers_in, is_hook, output_call_in
 from malachi_model.checker.versions.patching import OBSERVER
 
@@ -41,10 +41,10 @@ def with_hooks(tree: ast.Module) -> ast.Module:
     """Return a copy of a file's syntax that reports to its observer."""
     tree = deepcopy(tree)
     blind = {node for parent in ast.walk(tree) for node in _unordered_uses(parent)}
-    misjudged = misjudged_in(tree)
+    misjudged, tested = misjudged_in(tree), calls_tested_in(tree)
     # `_Origins` comes first, since it has to recognise a look-up as its author wrote it.
     places = count()
-    _Hooks(blind, misjudged, places, helpers_in(tree)).visit(_Origins(places).visit(tree))
+    _Hooks(blind, misjudged, tested, places, helpers_in(tree)).visit(_Origins(places).visit(tree))
     return ast.fix_missing_locations(tree)
 
 
@@ -179,10 +179,11 @@ class _Hooks(ast.NodeTransformer):
         self,
         blind: set[ast.AST],
         misjudged: dict[ast.AST, str],
+        tested: set[ast.AST],
         places: Iterator[int],
         helpers: set[str],
     ) -> None:
-        self._blind, self._misjudged = blind, misjudged
+        self._blind, self._misjudged, self._tested = blind, misjudged, tested
         self._places, self._helpers = places, helpers
 
     def visit(self, node: ast.AST) -> Any:  # noqa: ANN401 - a node of the same kind
@@ -191,7 +192,7 @@ class _Hooks(ast.NodeTransformer):
             # The condition stays, so that the file has the same pieces of code with hooks.
             either = ast.BoolOp(ast.Or(), [_hook("misjudged", node, said), hooked])
             return ast.copy_location(either, node)
-        return hooked
+        return _hook("tested", node, hooked) if node in self._tested else hooked
 
     def generic_visit(self, node: ast.AST) -> ast.AST:
         # An annotation may be turned back into text.
@@ -293,11 +294,10 @@ class _Hooks(ast.NodeTransformer):
         return node
 
     def visit_MatchValue(self, node: ast.MatchValue) -> ast.pattern:
-        """Turn `case "a"` into a dotted name, since a pattern can contain no call."""
-        if _is_literal(node.value):
-            cases = ast.Attribute(ast.Name(OBSERVER, ast.Load()), "cases", ast.Load())
-            literal = ast.Attribute(cases, ast.unparse(node.value), ast.Load())
-            node.value = ast.copy_location(literal, node.value)
+        """Put the hook behind a dot, since a pattern is a literal or an attribute."""
+        if _is_literal(node.value) or isinstance(node.value, ast.Attribute):
+            hooked = ast.Attribute(_hook("case", node.value, node.value), "pattern", ast.Load())
+            node.value = ast.copy_location(hooked, node.value)
         return node
 
     def visit_MatchClass(self, node: ast.MatchClass) -> ast.pattern:
