@@ -1,15 +1,33 @@
-"""Finds the setting `fixed` for `check` and `findings`."""
+"""Finds the settings `fixed` and `release` for `check` and `findings`."""
 
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.report_files import applied_configuration
 from malachi_model.checker.support.wording import listed
-from malachi_model.reference.releases import NEWEST, RELEASES
+from malachi_model.reference.releases import NEWEST, RELEASES, Release
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
+
+
+def _settings_in(config: Path | None) -> Mapping[str, Any]:
+    """Return those of the named or the default file. Raises CommandError."""
+    path = config or applied_configuration()
+    if path is None:
+        return {}
+    from malachi_model.checker.conform.frontend.runner.configuration import read_configuration  # noqa: PLC0415 - slow to import
+
+    # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
+    return read_configuration(path)
+
+
+def configured_release(config: Path | None) -> Release:
+    """Return the release that `--protocol today` means. Raises CommandError."""
+    release: Release = _settings_in(config).get("release", NEWEST)
+    return release
 
 
 def configured_fixes(config: Path | None, *, chooses_release: bool = False) -> DeclaredFixes | None:
@@ -18,14 +36,11 @@ def configured_fixes(config: Path | None, *, chooses_release: bool = False) -> D
     It is for the release that the file names. With today's protocol, a missing list is empty.
     With `chooses_release`, a file that names none is for the newest release that has all its bugs.
     """
-    path = config or applied_configuration()
-    if path is None:
+    settings = _settings_in(config)
+    if not settings:
         return None
-    from malachi_model.checker.conform.frontend.runner.configuration import read_configuration  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES  # noqa: PLC0415 - slow to import
 
-    # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
-    settings = read_configuration(path)
     default = NO_FIXES if settings.get("protocol") == "today" else None
     fixed: DeclaredFixes | None = settings.get("fixed", default)
     if fixed is None:

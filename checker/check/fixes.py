@@ -75,7 +75,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
-    the_protocol,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.versions.evidence import gathering
@@ -360,7 +359,7 @@ class Fixes(Subject):
         limits = limits_of_shrinking() if results.is_broken else self._limits(results)
         protocol = protocol_of_release(self.fixed.release)
         return Checklist(
-            f"{the_protocol(protocol.adjective)}; {self.fixed.title}",
+            f"{protocol.title}; {self.fixed.title}",
             "nothing is broken apart from the remaining known bugs",
             items,
             " ".join(limits),

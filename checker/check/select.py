@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check import recording, selected_scopes
 from malachi_model.checker.check.campaigns import campaigns_for
-from malachi_model.checker.check.configured_fixes import configured_fixes
+from malachi_model.checker.check.configured_fixes import configured_fixes, configured_release
 from malachi_model.checker.check.machine_jobs import machine_jobs
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import FIXED, PAST_BUGS, SYMBOLIC, Request, conflict_among
@@ -21,6 +21,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols.protocols import (
+    Protocol,
     all_protocols,
     chosen_protocol,
     protocol_of,
@@ -84,6 +85,12 @@ def select(request: Request, resources: ExitStack) -> Plan:
     return _plan_for_our_rules(plan, questions, resources)
 
 
+def _protocol_of(request: Request) -> Protocol | None:
+    if request.protocol_name == "today" and not request.repairs:
+        return protocol_of_release(configured_release(request.config))
+    return chosen_protocol(request.protocol_name, request.repairs)
+
+
 def _with_scopes(plan: Plan, questions: Questions | None) -> Plan:
     """Add the protocols, and the scopes that the names or the level mean in them."""
     request, names = plan.request, plan.request.names
@@ -94,7 +101,7 @@ def _with_scopes(plan: Plan, questions: Questions | None) -> Plan:
         plan = replace(plan, has_small_models=True)
     elif not names:
         scopes = tuple(scope for scope in scopes if not scope.is_archived)
-    protocol = chosen_protocol(request.protocol_name, request.repairs)
+    protocol = _protocol_of(request)
     plan = replace(plan, scopes=scopes, protocols=[protocol] if protocol else all_protocols())
     if questions and request.files and not (names and all(scope.machine for scope in scopes)):
         from malachi_model.checker.check import rule_files
