@@ -15,6 +15,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     PLAN,
     PLANNED_BUGS,
     planned_repairs,
+    unplanned_bugs,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ASSUMED,
@@ -48,7 +49,7 @@ def plan_json() -> dict[str, object]:
         "order": [list(step.changes) for step in FIX_ORDER],
         "fixes": fixes,
         "plan": [asdict(each) for each in PLAN.values()],
-        "unrepaired": [each.name for each in PLANNED_BUGS.values() if each.unrepaired],
+        "unrepaired": unplanned_bugs(),
     }
 
 

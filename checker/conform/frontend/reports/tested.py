@@ -22,7 +22,7 @@ NAMED = 10
 def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterator[str]:
     """Yield the functions and rules that were tested, and how the frontend differs from ours."""
     if met := [f"{bug} in {counted(count, 'scenario')}" for bug, count in summary.bugs_met.items()]:
-        yield f"expected failures, by open bugs of Malachi's code: {', '.join(met)}"
+        yield f"expected failures, by known bugs of Malachi's code: {', '.join(met)}"
     passed = [checked.result for checked in summary.weighed if checked.result.outcome == "pass"]
     if not passed or summary.failed or summary.level == "L0":
         return

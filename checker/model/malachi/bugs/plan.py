@@ -11,6 +11,7 @@ from importlib.resources import files
 
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
+    OPEN_BUGS,
     Bug,
     bugs_in,
 )
@@ -165,3 +166,9 @@ def step_of(bug: Bug) -> FixStep | None:
 def next_step(fixed: Collection[str]) -> FixStep | None:
     """Return the first step that closes a bug which is not among the `fixed` ones."""
     return next((step for step in FIX_ORDER if set(step.closes).difference(fixed)), None)
+
+
+def unplanned_bugs() -> list[str]:
+    """Return the open bugs that no step closes, the worst first."""
+    closed = bugs_closed_by(FIX_ORDER[-1].after)
+    return [name for name in OPEN_BUGS if name not in closed]

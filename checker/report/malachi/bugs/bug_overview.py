@@ -32,6 +32,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     earlier_fixes,
     planned_repairs,
     step_of,
+    unplanned_bugs,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
@@ -436,11 +437,11 @@ def plan_lines() -> Iterator[str]:
             if result.harms:
                 yield from fact_lines({"Our advice": DESPITE_HARM})
         yield from fact_lines({"Then declare": f"fixed = {json.dumps(step.fixed)}"})
-    left = ", ".join(each.name for each in PLANNED_BUGS.values() if each.unrepaired)
+    left = ", ".join(unplanned_bugs())
     yield from (
         "",
         fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
-        f"No step fixes these bugs: {left}.",
+        fill(f"No step fixes these open bugs: {left}.", WIDTH, break_on_hyphens=False),
     )
 
 
