@@ -187,6 +187,7 @@ def test_the_machine_shows_most_known_bugs():
         "lagging-follower",
         "late-release",
         "damaged-head",
+        *("unheard-ring", "boot-ring", "reshard-crash"),
     }
 
     assert {*BUGS} - {*SHOWN} == {"stale-head", "refused-cursor", "expired-fence", *outside}

@@ -18,8 +18,11 @@ SKIPPED = {*HIDDEN, "keys_keep_their_order"}
 """A consumer has not got a record. It may have gone past it."""
 UNWRITABLE = "produce_succeeds"
 FAILED_READ = "reads_fail_only_for_a_cause"
+FORGOTTEN = "topic_stays_known"
 UNDONE = "confirmed_settings_stay"
 RECOVERY_MS = 2_200
+CRASHES = {"reshard-crash"}
+"""Only these bugs explain the crash of a server."""
 
 CAUSES: dict[str, Callable[[Evidence], bool]] = {}
 
@@ -32,10 +35,9 @@ def cause(function: Callable[[Evidence], bool]) -> Callable[[Evidence], bool]:
 
 def causes_of(violation: Violation, history: History) -> list[str]:
     """Return the known bugs that explain a violation of a traced run, the most specific first."""
-    if violation.invariant == SERVERS_STAY_UP:
-        return []
-    evidence = Evidence(violation, history)
-    return [bug for bug, explains in CAUSES.items() if explains(evidence)]
+    evidence, is_crash = Evidence(violation, history), violation.invariant == SERVERS_STAY_UP
+    bugs = (bug for bug in CAUSES if (bug in CRASHES) == is_crash)
+    return [bug for bug in bugs if CAUSES[bug](evidence)]
 
 
 # Retention
@@ -284,12 +286,15 @@ def lagging_follower(seen: Evidence) -> bool:
 @cause
 def lasting_partition(seen: Evidence) -> bool:
     """Two nodes have taken each other for dead while they were apart, and never ask again."""
-    looks = seen.violation.looks
-    if seen.violation.invariant not in {*UNREAD, UNWRITABLE, HEALING_RESTORES_COPIES}:
+    violation, looks = seen.violation, seen.violation.looks
+    # Only gossip brings a new ring.
+    has_old_ring = violation.invariant == FORGOTTEN and seen.has_moved_its_topic
+    if not (has_old_ring or violation.invariant in {*UNREAD, UNWRITABLE, HEALING_RESTORES_COPIES}):
         return False
     return seen.has_move("cut", "isolate", "hold", "mute", "freeze", "stall") and any(
         one not in looks[other].members and other not in looks[one].members
         for one, other in combinations(looks, 2)
+        if not has_old_ring or violation.node in {one, other}
     )
 
 
@@ -360,11 +365,49 @@ def split_ids(seen: Evidence) -> bool:
     return seen.violation.invariant == "ranges_keep_to_their_keys" and len(senders) > 1
 
 
+# Vnodes
+
+
+def _is_denied(seen: Evidence) -> bool:
+    violation = seen.violation
+    return violation.invariant == FORGOTTEN or violation.error in {"no_such_range", "no_such_topic"}
+
+
+@cause
+def boot_ring(seen: Evidence) -> bool:
+    """A node denies the topic, after a reshard and a restart of its broker alone."""
+    return _is_denied(seen) and seen.violation.node in seen.brokers_with_an_old_ring()
+
+
+@cause
+def unheard_ring(seen: Evidence) -> bool:
+    """A node denies the topic, while the store has a new ring and refuses to complete the split."""
+    settled_at = seen.violation.time - RECOVERY_MS
+    writes = [it for it in seen.commands() if it.name == "advance"]
+    # A write that the store takes ends the bug, as soon as gossip has spread it.
+    latest = [it for it in writes if it.refusal or it.time < settled_at][-1:]
+    is_stuck = any(it.refusal == "conflict" for it in latest)
+    return _is_denied(seen) and seen.has_moved_its_topic and is_stuck
+
+
 @cause
 def unread_vnode(seen: Evidence) -> bool:
-    """A node has dropped the topic from its cache, because the topic has left its old vnode."""
-    has_moved = any(it.name == "extract_topic" for it in seen.commands())
-    return seen.violation.invariant == "topic_stays_known" and has_moved
+    """Before the rest, a node has dropped the topic from its cache, since the topic has moved."""
+    rest = (it["time"] + RECOVERY_MS for it in seen.history.events if it["kind"] == "rest")
+    is_early = all(seen.violation.time <= time for time in rest)
+    is_passing = is_early and not (boot_ring(seen) or unheard_ring(seen))
+    return seen.violation.invariant == FORGOTTEN and seen.has_moved_its_topic and is_passing
+
+
+@cause
+def reshard_crash(seen: Evidence) -> bool:
+    """The coordinator of vnode splits has waited in vain for its node's stalled membership."""
+    violation = seen.violation
+    is_timeout = (violation.error or "").startswith(
+        "{:timeout, {GenServer, :call, [Malachi.LogMembership,"
+    )
+    is_stalled = any(it == ("stall", violation.node, "membership") for _, it in seen.history.moves)
+    return violation.server == "Malachi.LogSplitCoordinator" and is_timeout and is_stalled
 
 
 # Settings

@@ -330,14 +330,6 @@ class Drawing:
             self._make("step", random.randrange(40))
             self._request()
 
-    def _disturb_server(self, name: str, node: str, server: str) -> None:
-        """Leave out two faults that v0.30.0 does not survive. The manual's limits name them."""
-        history = self.run.history
-        if (name, server) == ("stall", "membership") and "log_vnodes" in history.setup.settings:
-            return
-        if (name, server) != ("kill", "broker") or not history.has_move(["split-vnode"]):
-            self._make(name, node, server)
-
     def _fault(self, name: str, ends: Sequence[str] = (), node: str = "") -> None:
         """Make a fault at a node, or mostly at the ends of a message that is under way."""
         random, cluster = self._random, self.run.cluster
@@ -357,7 +349,7 @@ class Drawing:
                 if others := cluster.others(node):
                     self._make(name, node, random.choice(others))
             case "NODE SERVER":
-                self._disturb_server(name, node, _pick(random, SERVERS))
+                self._make(name, node, _pick(random, SERVERS))
             case "NODE NUMBER":
                 numbers = range(1, len(self.run.history.records) + 2)
                 sealed = [it for it in numbers if self.run.is_sealed(f"rec-{it}")]

@@ -39,6 +39,11 @@ class Evidence:
         """Whether a primary pushes a batch before it has flushed it."""
         return bool(self.history.setup.settings.get("replication_group_commit"))
 
+    @property
+    def has_moved_its_topic(self) -> bool:
+        """Whether the topic has left a vnode."""
+        return any(it.name == "extract_topic" for it in self.commands())
+
     def commands(self) -> list[Command]:
         """Return the commands so far."""
         return [it for it in self.history.commands if it.time <= self.violation.time]
@@ -58,6 +63,18 @@ class Evidence:
         boots = [it for it in self.history.events if it["kind"] == "ready" and it["node"] == node]
         times += (event["time"] for event in boots[1:])
         return [time for time in times if time <= self.violation.time]
+
+    def brokers_with_an_old_ring(self) -> set[str]:
+        """Return the nodes that had started before the topic moved, and whose broker has since."""
+        moved_at = [it.time for it in self.commands() if it.name == "extract_topic"]
+        found = set()
+        for node in self.history.setup.names:
+            # A restart of the whole node counts for each of its servers.
+            booted_at = max(self.restarts(node, ""), default=0)
+            killed_at = max(self.restarts(node, "broker"), default=0)
+            if any(booted_at <= time <= killed_at for time in moved_at) and booted_at < killed_at:
+                found.add(node)
+        return found
 
     def audited(self) -> Iterator[tuple[int, Segment]]:
         """Yield each segment of the harmed range with its copies, at each time of an audit."""

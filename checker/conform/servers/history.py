@@ -179,8 +179,10 @@ class Violation:
     segment: Segment | None = None
     change: Change | None = None
     node: str | None = None
+    server: str | None = None
+    """The registered name of a server that has crashed."""
     error: str | None = None
-    """The last error that the client got."""
+    """The last error that the client got, or the reason for a crash."""
     view: tuple[Segment, ...] = ()
     """If one answer is the violation: the segments that its node believed in."""
     pages: tuple[Page, ...] = ()
@@ -192,7 +194,9 @@ class Violation:
 
     @property
     def subject(self) -> tuple[str, str]:
-        """The invariant, and the record, setting or range: what makes two violations the same."""
+        """The invariant, and the record, setting, server or range. These tell violations apart."""
+        if self.server:
+            return self.invariant, self.server
         if self.change:
             return self.invariant, self.change.setting
         return self.invariant, self.record.value if self.record else f"range {self.range}"

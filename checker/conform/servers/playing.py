@@ -99,7 +99,8 @@ class Run:
                 self._fail(invariant, harm, view=segments_of(event), **about)
         elif kind == "crashed" and event["name"]:  # a task may fail, if its server deals with that
             harm = f"{event['name']} of {event['node']} crashed: {event['reason']}"
-            self._fail(judging.SERVERS_STAY_UP, harm, node=event["node"], error=event["reason"])
+            about = {"node": event["node"], "server": event["name"], "error": event["reason"]}
+            self._fail(judging.SERVERS_STAY_UP, harm, **about)
 
     # Moves
 

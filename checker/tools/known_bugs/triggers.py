@@ -16,6 +16,8 @@ from malachi_model.checker.conform.servers.history import History, Look, Page, S
 
 PROBE_MS = 250
 """For how long a node waits for a probe's answer."""
+CALL_MS = 5_000
+"""For how long a call of a server waits by default."""
 
 
 @dataclass(frozen=True)
@@ -307,6 +309,35 @@ def split_ids(run: Played) -> bool:
         and first.time == second.time
         and second.time in run.times_of("append", second.sender)
         for first, second in combinations(splits, 2)
+    )
+
+
+# Vnodes
+
+
+@trigger
+def boot_ring(run: Played) -> bool:
+    """A broker has restarted alone, after the topic had left its vnode."""
+    return bool(run.whole.brokers_with_an_old_ring())
+
+
+@trigger
+def unheard_ring(run: Played) -> bool:
+    """The store has taken two rings during a split, and only the first answer has arrived."""
+    written = Counter(it.time for it in run.history.commands if it.name == "advance")
+    heard = Counter(it["time"] for it in run.history.events if it.get("label") == "advance.reply")
+    return any(written[time] > heard[time] == 1 for time in run.times_of("split-vnode"))
+
+
+@trigger
+def reshard_crash(run: Played) -> bool:
+    """The membership server was silent for longer than a call waits, after a split had begun."""
+    return any(
+        stalled <= asked < resumed - CALL_MS
+        for node in run.history.setup.names
+        for stalled in run.times_of("stall", node, "membership")
+        for asked in run.times_of("split-vnode", node)
+        for resumed in run.times_of("resume", node, "membership")
     )
 
 

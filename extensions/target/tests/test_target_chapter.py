@@ -154,7 +154,7 @@ def test_each_known_bug_of_malachi_is_closed_by_a_difference():
     It must have no unknown name, and every known bug but those of features that the target lacks.
     """
     closed = {name for row in table("in Malachi") for name in names(row[2])}
-    outside = {"late-release", "lasting-partition"}
+    outside = {"late-release", "lasting-partition", "unheard-ring", "boot-ring", "reshard-crash"}
 
     assert (
         set(BUGS) - outside

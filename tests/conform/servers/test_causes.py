@@ -40,12 +40,14 @@ def record(number, offset):
 
 
 def history_of(*happenings, **fields):
-    """A history of moves, audits and commands, one each millisecond."""
+    """A history of moves, events, audits and commands, one each millisecond."""
     history = History(Setup(), **fields)
     for time, happening in enumerate(happenings):
         match happening:
             case str():
                 history.moves.append((time, tuple(happening.split())))
+            case dict():
+                history.events.append({**happening, "time": time})
             case Segment():
                 history.audits.append((time, (happening,)))
             case Command():
@@ -85,7 +87,9 @@ LIVE = {node: ALL_ALIVE[node] for node in ("n2", "n3")}
 SEALED = segment(1, 1, 1, length=1)
 EXPIRY = [opening(segment()), removal(SEALED)]
 THIN = segment(3, 2, 2, number=1, start=1, length=2)
-FORGOTTEN = violation("topic_stays_known", node="n2")
+FORGOTTEN = violation("topic_stays_known", node="n2", looks={})
+TIMEOUT = "{:timeout, {GenServer, :call, [Malachi.LogMembership, :topology, 5000]}}"
+CRASH = violation("servers_stay_up", node="n2", server="Malachi.LogSplitCoordinator", error=TIMEOUT)
 MISPLACED = violation("ranges_keep_to_their_keys")
 REUSED = violation("offsets_are_unique", record=record(1, 0))
 
@@ -113,6 +117,8 @@ def unhealed(*ends):
     return violation("healing_restores_copies", segment=short, looks=LIVE, audit=(short,))
 
 
+MOVED, RING, REST = command("extract_topic"), command("advance"), {"kind": "rest"}
+CONFLICT = replace(RING, refusal="conflict")
 CASES = {
     "low-horizon": (hidden(1), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], ["low-horizon"]),
     "no restart": (hidden(1), [segment(2, 2, 1), "restart n2", segment(2, 2, 1)], []),
@@ -163,8 +169,29 @@ CASES = {
         [opening(segment()), seal(SEALED), *[None] * 3_000, removal(SEALED), opening(segment())],
         [],
     ),
-    "unread-vnode": (FORGOTTEN, [command("extract_topic")], ["unread-vnode"]),
+    "unread-vnode": (FORGOTTEN, [MOVED], ["unread-vnode"]),
     "no topic has moved": (FORGOTTEN, [command("begin_migration")], []),
+    "still forgotten at rest": (replace(FORGOTTEN, time=9_999), [MOVED, REST], []),
+    "unheard-ring": (FORGOTTEN, [MOVED, RING, CONFLICT], ["unheard-ring"]),
+    "a ring has been written since": (
+        replace(FORGOTTEN, time=9_999),
+        [MOVED, CONFLICT, RING, REST],
+        [],
+    ),
+    "cut off from a new ring": (
+        replace(FORGOTTEN, looks=SPLIT, time=9_999),
+        ["isolate n1", MOVED, REST],
+        ["lasting-partition"],
+    ),
+    "cut off from no new ring": (replace(FORGOTTEN, looks=SPLIT), ["isolate n1"], []),
+    "boot-ring": (FORGOTTEN, [MOVED, "kill n2 broker"], ["boot-ring"]),
+    "boot-ring at rest": (unwritable("no_such_range"), [MOVED, "kill n2 broker"], ["boot-ring"]),
+    "killed before the move": (unwritable("no_such_range"), ["kill n2 broker", MOVED], []),
+    "another broker": (unwritable("no_such_range"), [MOVED, "kill n1 broker"], []),
+    "booted since": (unwritable("no_such_range"), [MOVED, "restart n2", "kill n2 broker"], []),
+    "reshard-crash": (CRASH, ["stall n2 membership"], ["reshard-crash"]),
+    "another node has stalled": (CRASH, ["stall n1 membership"], []),
+    "another server": (replace(CRASH, server="Malachi.LogBroker"), ["stall n2 membership"], []),
     "split-ids": (MISPLACED, [command("split_range"), command("split_range", "n2")], ["split-ids"]),
     "splits at one node": (MISPLACED, [command("split_range"), command("split_range")], []),
     "refused-cursor": (refused(segment(number=1, start=1)), EXPIRY, ["refused-cursor"]),
@@ -190,6 +217,10 @@ def test_only_a_binding_that_had_failed_may_undo_a_newer_one(is_confirmed, expec
 
     assert undone is changes[1]
     assert causes_of(violation("confirmed_settings_stay", change=undone), history) == expected
+
+
+def test_a_known_crash_does_not_hide_that_of_another_server():
+    assert CRASH.subject != replace(CRASH, server="Malachi.LogBroker").subject
 
 
 def not_durable(history):

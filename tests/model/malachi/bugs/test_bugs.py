@@ -293,7 +293,7 @@ def test_exactly_the_bugs_that_showed_on_real_nodes_say_what_was_seen_there():
 )
 def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
     assert bug_row(bug)[-1] == "none"
-    assert bug.name in list(plan_lines())[-1]
+    assert (bug.name in list(plan_lines())[-1]) == (not bug.fixed_in)
     assert facts_of(bug)["Fix B"].startswith("We know no complete fix.")
     assert "We know no complete fix." in bug_report(bug, None)
 
@@ -427,7 +427,9 @@ def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
     ]
     steps = enumerate(report["order"], 1)
     assert [f"{number}. {name}" for number, changes in steps for name in changes] == headings
-    assert ", ".join(report["unrepaired"]) in paragraphs[-1]
+    assert ", ".join(report["unrepaired"]) in " ".join(paragraphs[-1].split())
+    assert {"blank-primary", "forked-tail"} <= set(report["unrepaired"])
+    assert "stale-ring" not in report["unrepaired"]
 
 
 def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):
