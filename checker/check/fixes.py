@@ -58,7 +58,7 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
     compared_lines,
     how_to_declare,
 )
-from malachi_model.checker.report.malachi.bugs.required_tests import tested_changes
+from malachi_model.checker.report.malachi.exunit.node_tests import tested_changes
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.model import Model
@@ -67,7 +67,6 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.report_files import default_configuration
 from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -347,11 +346,10 @@ class Fixes(Subject):
             yield Untested(counted(skipped, "harmful run"), "no script can replay them")
 
     def _untestable_code(self) -> Iterator[Untested]:
-        """Yield an item for the declared changes that none of our tests runs in Malachi."""
-        checkout = (self.request.config or default_configuration() or Path()).parent
-        tested = tested_changes(self.fixed, checkout)
+        """Yield an item for the declared changes that none of our tests requires in Malachi."""
+        tested = tested_changes(BUGS[name] for name in self.fixed.bugs)
         if unseen := [name for name in changes_outside(self.fixed) if name not in tested]:
-            reason = "neither `conform run` nor an ExUnit test runs it, so write your own test"
+            reason = "neither `conform run` nor an ExUnit test requires it, so write your own test"
             yield Untested(f"your code for {listed(unseen)}", reason, is_optional=True)
 
     def checklist(self, results: Results, items: Sequence[Item], /) -> Checklist:

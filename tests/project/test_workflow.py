@@ -19,7 +19,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
-from malachi_model.checker.report.malachi.exunit.elixir_files import IMITATED
 from malachi_model.reference.releases import OLDEST
 from testbed.elixir import write_checkout
 
@@ -32,6 +31,8 @@ OUTSIDE_THE_BROKER = (
     "mix test test/holes",
     "malachi-model check --protocol today",
 )
+WITH_THE_STAND_IN = (OUTSIDE_THE_BROKER[0], OUTSIDE_THE_BROKER[2])
+"""The stand-in has no nodes, so `mix test` passes only while it skips every test."""
 OPTIONS = {
     option.passing_entries or (option.entry,): option
     for bug in BUGS.values()
@@ -115,7 +116,6 @@ def test_only_the_present_source_as_built_for_mix_env_is_tested(checkout, monkey
 @pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
 def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
     _, conform = WORKFLOW
-    write_tests, mix_test, _ = OUTSIDE_THE_BROKER
     assert run(INIT.split()) == 0
     for command in (*WORKFLOW, *OUTSIDE_THE_BROKER):
         assert exit_code_of(command) == 0, command
@@ -124,8 +124,6 @@ def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
     config.write_text(f"{config.read_text()}fixed = {declared}\n")
 
     assert exit_code_of(f"{conform} --no-shrink --only repair-*") == 1
-    assert exit_code_of(write_tests) == 0
-    assert exit_code_of(mix_test) == 2
     assert exit_code_of("malachi-model check machine --adapter") == 1
 
 
@@ -137,14 +135,14 @@ def test_an_option_that_is_made_and_declared_ends_as_its_report_says(
 ):
     """The stand-in makes the changes in `REPAIRS`, except those of servers, which it lacks."""
     option, fixed = OPTIONS[entries], NO_FIXES.on(OLDEST).with_entries(entries)
-    monkeypatch.setenv("REPAIRS", ",".join(fixed.changes.difference(IMITATED)))
+    monkeypatch.setenv("REPAIRS", ",".join(fixed.changes))
     assert run(INIT.split()) == 0
     assert run(["findings", option.bug.name, "--all"]) == 0
     report = " ".join(capsys.readouterr().out.split())
     config = checkout / CONFIG
     config.write_text(f'{config.read_text()}release = "{OLDEST.version}"\n{fixed.setting}\n')
 
-    commands = (WORKFLOW[0], f"{WORKFLOW[1]} --no-search", *OUTSIDE_THE_BROKER)
+    commands = (WORKFLOW[0], f"{WORKFLOW[1]} --no-search", *WITH_THE_STAND_IN)
     failing = {command: code for command in commands if (code := exit_code_of(command))}
 
     if option.passing_entries:

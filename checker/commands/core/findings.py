@@ -33,7 +33,6 @@ from malachi_model.checker.tools.known_bugs.findings_reports import (
 from malachi_model.checker.tools.known_bugs.findings_selection import (
     bug_named,
     select_counterexamples,
-    statuses_of,
 )
 
 
@@ -89,10 +88,9 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
     "tests",
     type=FOLDER,
     metavar="DIR",
-    help="Write a failing ExUnit test for each counterexample that applies to Malachi's modules,"
-    " even if no caller triggers it today. Choose a folder in your checkout of Malachi, such as"
-    " test/holes, and run the tests with `mix test`. With the setting `fixed`, the tests of open"
-    " bugs are skipped.",
+    help="Write ExUnit tests that show the bugs, or the named ones, on whole nodes. Choose a folder"
+    " in your checkout of Malachi, such as test/holes, and run `mix test test/holes`. A plain"
+    " `mix test` leaves them out. With the setting `fixed`, the tests of open bugs are skipped.",
 )
 @config_option
 @out_option
@@ -148,15 +146,14 @@ def findings(  # noqa: C901, PLR0911 - one case for each mode
             said = "--places lists all areas, and takes no NAME, --remedies or --out"
             raise CommandError(said)
         return show_searched_areas(form)
+    if tests is not None:
+        checkout = (config or default_configuration() or Path()).parent
+        return write_exunit_tests([*map(bug_named, names)], tests, declared, checkout)
     chosen = select_counterexamples(names)
     if are_closed:
         if folder is not None:
             raise CommandError("--remedies keeps no counterexamples: leave out --out")
         return try_remedies(names, chosen, form)
-    if tests is not None:
-        return write_exunit_tests(
-            statuses_of(chosen), tests, declared, config or default_configuration()
-        )
     return reproduce_and_show(names, chosen, folder, form, is_whole=is_whole, fixed=fixed)
 
 

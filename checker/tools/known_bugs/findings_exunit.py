@@ -1,61 +1,62 @@
-"""`malachi-model findings --exunit`: writes counterexamples as tests for Malachi."""
+"""`malachi-model findings --exunit`: writes tests that show Malachi's bugs on whole nodes."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from shlex import quote
+from textwrap import fill
 
-from malachi_model.checker.model.malachi.bugs.bugs import (
-    BUGS,
-    RANKED_PROTOCOL_BUGS,
-)
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
-from malachi_model.checker.report.malachi.bugs.bug_tests import server_test, server_test_name
-from malachi_model.checker.report.malachi.bugs.required_tests import (
-    fixed_helper,
-    required_server_tests,
-    required_tests,
-    tests_of,
+from malachi_model.checker.report.malachi.bugs.bug_overview import WIDTH
+from malachi_model.checker.report.malachi.exunit.node_tests import (
+    has_node_test,
+    is_unedited,
+    node_test_files,
 )
-from malachi_model.checker.report.malachi.exunit.elixir_files import FIXED_HELPER, exunit_files
-from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted, listed, printable
-from malachi_model.checker.tools.known_bugs.findings_searches import (
-    require_pass,
-    search_for_tests,
-)
-from malachi_model.reference.releases import NEWEST, release_for
+from malachi_model.reference.releases import Release, release_for
 
 
 def write_exunit_tests(
-    statuses: Sequence[Status], folder: Path, fixed: DeclaredFixes | None, config: Path | None
+    named: Sequence[Bug], folder: Path, fixed: DeclaredFixes | None, checkout: Path
 ) -> Exit:
-    """Write an ExUnit test to `folder` for each counterexample that has one, and list the tests.
+    """Write the tests of the named bugs to `folder`, or those of all bugs if none is named.
 
-    `fixed` is the setting in the file `config`, or None if there is no such setting. Raises
-    CommandError if a search contradicts a bug's file.
+    `fixed` is None if there is no such setting. Raises CommandError if no named bug has a test.
     """
-    tested = [each for each in statuses if each.promise]
+    bugs = {bug.name: bug for bug in named} or BUGS
+    tested = [bug for bug in bugs.values() if has_node_test(bug)]
+    untested = [name for name, bug in bugs.items() if not has_node_test(bug)]
     if not tested:
-        having = ", ".join(name for name, each in STATUSES.items() if each.promise)
         raise CommandError(
-            f"none of these counterexamples has a test: name some of {having}", Exit.NOTHING
+            f"we have no test of {listed(untested)}: `malachi-model findings {untested[0]}` has"
+            " the steps for one",
+            Exit.NOTHING,
         )
-    runs, items = search_for_tests(tested)
-    require_pass(items)
-    files = {output.make_folder(folder) / name: text for name, text in exunit_files(runs).items()}
-    if fixed is None or config is None:
-        write_failing_tests(files, folder)
-        list_exunit_tests(statuses, runs, folder)
+    skipped = [] if fixed is None else bugs_to_skip(for_checkout(fixed, checkout))
+    output.make_folder(folder)
+    for name, text in node_test_files(tested, skipped).items():
+        if is_edited(path := folder / name):
+            say(printable(f"Kept {path}, which differs from ours. To get ours, remove it."))
+        else:
+            output.write_file(path, text)
+
+    say(printable(f"The tests of {counted(len(tested), 'bug')} are in {folder}."))
+    if untested:
+        say(fill(f"No test: {listed(untested)}.", WIDTH, break_on_hyphens=False))
+    if fixed is None:
+        say("Each fails while its bug is there, and has a control that passes.")
     else:
-        fixed = for_checkout(fixed, config.parent)
-        write_tests_of_fixes(files, folder, fixed, config)
-        list_tests_of_fixes(runs, folder, fixed, config)
-    say(f"Run them in the checkout: mix test {quote(str(folder))}")
+        required = listed([bug.name for bug in tested if bug not in skipped]) or "none"
+        said = f"Because of `fixed`, only these run and have to pass: {required}."
+        say(fill(said, WIDTH, break_on_hyphens=False))
+    say("They start whole nodes, for about a minute a bug, so a plain `mix test` leaves them out.")
+    say(printable(f"Run them in the checkout: mix test {quote(str(folder))}"))
+    say(f"Run one, even if skipped: mix test --only finding:{tested[0].name}")
     return Exit.OK
 
 
@@ -68,82 +69,22 @@ def for_checkout(fixed: DeclaredFixes, checkout: Path) -> DeclaredFixes:
     return fixed.on(release) if fixed.release.has(release.version) else fixed
 
 
-def differs(path: Path, text: str) -> bool:
-    """Return whether writing a text would destroy something else."""
-    return path.exists() and not (path.is_file() and path.read_bytes() == text.encode())
+def bugs_to_skip(fixed: DeclaredFixes) -> list[Bug]:
+    """Return the tested bugs that neither the setting nor its release has fixed in full."""
+    return [
+        bug
+        for bug in filter(has_node_test, BUGS.values())
+        if bug.name not in fixed.bugs and not is_fixed_in(fixed.release, bug)
+    ]
 
 
-def write_failing_tests(files: Mapping[Path, str], folder: Path) -> None:
-    """Write the tests, and skip none. Raises CommandError if a file exists and differs."""
-    for path, text in files.items():
-        if differs(path, text):
-            raise CommandError(f"{path} exists and differs: remove it, or name another folder")
-    for path, text in files.items():
-        output.write_file(path, text)
-    output.write_file(folder / FIXED_HELPER, fixed_helper(STATUSES, None, folder))
+def is_fixed_in(release: Release, bug: Bug) -> bool:
+    """Return whether a release has Malachi's own fix of a bug."""
+    return bug.fixed_in is not None and release.has(bug.fixed_in.release)
 
 
-def write_tests_of_fixes(
-    files: Mapping[Path, str], folder: Path, fixed: DeclaredFixes, config: Path
-) -> None:
-    """Write the tests, and skip those of open bugs. A file that was adapted stays as it is."""
-    wanted = dict(files)
-    for bug in filter(server_test, BUGS.values()):
-        path = folder / f"server_{server_test_name(bug)}"
-        if bug in required_server_tests(fixed, config.parent):
-            wanted[path] = server_test(bug)
-        elif not differs(path, server_test(bug)):
-            path.unlink(missing_ok=True)  # its bug is no longer declared fixed
-    for path, text in wanted.items():
-        if differs(path, text):
-            say(printable(f"Kept {path}, which differs from ours. To get ours, remove it."))
-        else:
-            output.write_file(path, text)
-    output.write_file(folder / FIXED_HELPER, fixed_helper(required_tests(fixed), config, folder))
-
-
-def list_tests_of_fixes(
-    runs: Mapping[str, HarmfulRun], folder: Path, fixed: DeclaredFixes, config: Path
-) -> None:
-    """Print how many tests have to pass, and which fixed bugs have none."""
-    required = required_tests(fixed).intersection(runs)
-    of_servers = required_server_tests(fixed, config.parent)
-    say(printable(f"Wrote {counted(len(runs) + len(of_servers), 'test')} to {folder}."))
-    say(f"Skipped: {len(runs) - len(required)}, for open bugs or for code that the tests imitate.")
-    tested = {bug.name for bug in of_servers}
-    for bug in BUGS.values():
-        if required.intersection(test.counterexample for test in tests_of(bug)):
-            tested.add(bug.name)
-    declared = [*fixed.bugs, *(fix.bug.name for fix in fixed.partial)]
-    closed = [bug.name for bug in BUGS.values() if not bug.is_in(fixed.release)]
-    if seen := [name for name in (*declared, *closed) if name in tested]:
-        say(f"The others have to pass, and test the fixes of {listed(seen)}.")
-    if unseen := [name for name in declared if name not in tested]:
-        say(f"Not tested: {listed(unseen)}. `conform run` says which fixes it cannot see either.")
-
-
-def list_exunit_tests(
-    statuses: Sequence[Status], runs: Mapping[str, HarmfulRun], folder: Path
-) -> None:
-    """Print which counterexamples got an ExUnit test, and which did not."""
-    protocol_bugs = [each for each in RANKED_PROTOCOL_BUGS if runs.keys() & each.variants]
-    for protocol_bug in protocol_bugs:
-        say(
-            f"{protocol_bug.name:<20}"
-            f"{', '.join(each for each in protocol_bug.variants if each in runs)}"
-        )
-    for each in (each for each in statuses if not each.promise and len(statuses) < len(STATUSES)):
-        say(f"{each.counterexample} has no test. It is {each.in_words}")
-    for bug in BUGS.values() if len(statuses) == len(STATUSES) else ():
-        if bug.protocol_bug not in protocol_bugs:
-            where = "its test is in its report" if server_test(bug) else "no ExUnit test"
-            say(f"{bug.name:<20}{where}: see `findings {bug.name} --issue`")
-    if unreached := [each for each in runs if STATUSES[each].verdict == "impossible"]:
-        say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
-    if closed := [each for each in runs if STATUSES[each].verdict == "fixed"]:
-        say(f"{', '.join(closed)}: Malachi {NEWEST.version} has fixed the flaw")
-    said = (
-        f"wrote {counted(len(runs), 'test')} for {counted(len(protocol_bugs), 'design flaw')} to"
-        f" {folder}"
-    )
-    say(f"{said}; each test fails until its flaw is fixed")
+def is_edited(path: Path) -> bool:
+    """Return whether writing to a path would destroy somebody's work."""
+    if not path.exists():
+        return False
+    return not (path.is_file() and is_unedited(path.read_text("utf-8", "replace")))

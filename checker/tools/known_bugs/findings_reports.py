@@ -67,7 +67,6 @@ from malachi_model.checker.tools.known_bugs.findings_searches import (
     recorded_checklist,
     require_pass,
     search_closed_cases,
-    search_for_tests,
     search_with_todays_callers,
 )
 from malachi_model.checker.tools.known_bugs.findings_selection import (
@@ -281,8 +280,10 @@ def show_bug_report(names: Sequence[str]) -> Exit:
             f"--issue needs one bug, as in: findings {next(iter(OPEN_BUGS))} --issue"
         )
     bug = bug_named(names[0])
-    runs, of_callers = search_for_tests([status_of(bug.protocol_bug)] if bug.protocol_bug else [])
+    _, of_callers = search_with_todays_callers(
+        [status_of(bug.protocol_bug)] if bug.protocol_bug else []
+    )
     _, of_runs = play_model_runs([bug])
     require_pass([*of_callers, *of_runs])
-    say(bug_report(bug, next(iter(runs.values()), None), has_schedule=has_schedule(bug)))
+    say(bug_report(bug, has_schedule=has_schedule(bug)))
     return Exit.OK

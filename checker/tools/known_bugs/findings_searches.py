@@ -1,7 +1,6 @@
 """Searches again for what is recorded about Malachi's bugs, and checks that it is still true."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from malachi_model.checker.machine.bug_files import (
     bug_files,
@@ -36,7 +35,7 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     conclude,
 )
-from malachi_model.reference.releases import NEWEST, OLDEST
+from malachi_model.reference.releases import NEWEST
 
 
 def search_with_todays_callers(
@@ -61,12 +60,6 @@ def search_with_todays_callers(
         if run:
             runs[status.counterexample] = run
     return runs, items
-
-
-def search_for_tests(statuses: Sequence[Status]) -> tuple[dict[str, HarmfulRun], list[Item]]:
-    """Do the same on the release whose servers the helper of the ExUnit tests imitates."""
-    oldest = [replace(it, scope=on_release(it.scope, OLDEST)) for it in statuses]
-    return search_with_todays_callers(oldest)
 
 
 def search_closed_cases(subjects: Sequence[Bug | ProtocolBug]) -> Iterator[Item]:
@@ -129,7 +122,7 @@ def recorded_checklist(items: Sequence[Item]) -> Checklist:
 
 
 def require_pass(items: Sequence[Item]) -> None:
-    """Raise CommandError if the searches behind a report or a test do not confirm it."""
+    """Raise CommandError if the searches behind a report do not confirm it."""
     conclusion = conclude(recorded_checklist(items))
     if items and conclusion.verdict != "PASS":
         raise CommandError(conclusion.lines[0], conclusion.exit_code)

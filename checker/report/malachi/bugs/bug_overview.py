@@ -42,17 +42,13 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import (
 )
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
-from malachi_model.checker.report.malachi.bugs.bug_tests import (
-    reach_of_test,
-    server_test,
-    server_test_name,
-)
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     advice,
     how_to_declare,
     trials_in_words,
     what_was_tried,
 )
+from malachi_model.checker.report.malachi.exunit.node_tests import has_node_test, node_test_in_words
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
@@ -311,7 +307,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
         "Our advice": upgrade + advice(bug, recorded().results),
         "What we tried": what_was_tried(bug, recorded().results),
-        "Its test": reach_of_test(bug),
+        "Its test": node_test_in_words(bug),
         "On real nodes": bug.on_nodes,
         "Caveats": bug.doubt,
         "Scenarios": ", ".join(bug.scenarios),
@@ -448,8 +444,8 @@ def plan_lines() -> Iterator[str]:
 def _facts_of_fix(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe a local fix in the order, by heading."""
     tests = "no test"
-    if server_test(bug):
-        tests = f"mix test test/holes/server_{server_test_name(bug)}, once the fix is declared"
+    if has_node_test(bug):
+        tests = f"mix test --only finding:{bug.name}"
     elif bug.scenarios or bug.is_fixed_in_frontend:
         # Half a fix can pass the scenarios that show the bug, so the advice names none.
         tests = "conform run, once the fix is declared"
@@ -465,19 +461,14 @@ def _facts_of_fix(bug: Bug) -> dict[str, str]:
 def facts_of_step(step: PlannedRepair) -> dict[str, str]:
     """Return the paragraphs that describe a step of the plan, by heading."""
     later = [it.name for it in PLANNED_BUGS.values() if step in planned_repairs(it)]
-    has_switch = any(STATUSES[each].switch == step.name for each in step.tests)
-    tests = " ".join(f"--only finding:{each}" for each in step.tests)
+    tested = (name for name in step.closes if has_node_test(BUGS[name]))
+    tests = " ".join(f"--only finding:{name}" for name in tested)
     return {
         "Where": ", ".join(map(place_in_words, step.places)),
         "Change": " ".join([*(f"First fix {each}." for each in step.after), step.change]),
         "Cost": step.cost,
         "Closes": ", ".join(step.closes) or f"no bug in full; it is needed for {', '.join(later)}",
-        "Turns green": (f"mix test {tests}" if tests else "no test")
-        + (
-            ", but only by a switch in holes_helper.exs: it tests no code of yours"
-            if has_switch
-            else ""
-        ),
+        "Turns green": f"mix test {tests}" if tests else "no test",
     }
 
 

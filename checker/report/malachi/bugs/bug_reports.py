@@ -7,7 +7,7 @@ model's run of a bug, which `findings NAME` prints and draws, is at the end of t
 from collections.abc import Iterator
 from dataclasses import replace
 from shlex import quote
-from textwrap import dedent, fill
+from textwrap import fill
 
 from malachi_model.checker.model.malachi.bugs.bugs import (
     REPOSITORY,
@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BugStatus,
     file_of,
 )
-from malachi_model.checker.model.malachi.bugs.today import Status, status_of
+from malachi_model.checker.model.malachi.bugs.today import Status
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import stories
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -26,14 +26,14 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     smallest_change,
     status_in_words,
 )
-from malachi_model.checker.report.malachi.bugs.bug_tests import (
-    reach_of_test,
-    server_test,
-    server_test_name,
-)
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.bugs.explanations import explain_counterexample
-from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER, exunit_test
+from malachi_model.checker.report.malachi.exunit.node_tests import (
+    has_node_test,
+    node_test_body,
+    node_test_commands,
+    node_test_in_words,
+)
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import sequence_svg
@@ -48,11 +48,10 @@ WHAT_RAN = {
 }
 
 
-def bug_report(bug: Bug, run: HarmfulRun | None, *, has_schedule: bool = False) -> str:
+def bug_report(bug: Bug, *, has_schedule: bool = False) -> str:
     """Return the report on a bug, which has at most 400 words before its test.
 
-    For a protocol bug, `run` is the run of its main counterexample. `has_schedule` says whether
-    `findings --here` can play the bug.
+    `has_schedule` says whether `findings --here` can play the bug.
     """
     blocks = [
         f"# {bug.title}",
@@ -63,7 +62,7 @@ def bug_report(bug: Bug, run: HarmfulRun | None, *, has_schedule: bool = False) 
         "## Risks and open questions",
         _bullets(_risk_sentences(bug)),
         "## Verification",
-        *_verification_paragraphs(bug, run, has_schedule=has_schedule),
+        *_verification_paragraphs(bug, has_schedule=has_schedule),
         "## PR",
         *("**Branch**", _code_block(f"fix/{bug.name}")),
         *("**Description**", _code_block(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
@@ -121,37 +120,24 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
     yield from filter(None, (bug.with_purge, bug.doubt))
 
 
-def _verification_paragraphs(
-    bug: Bug, run: HarmfulRun | None, *, has_schedule: bool
-) -> Iterator[str]:
-    """Yield each test that we have for a bug, the most faithful one first."""
-    tests = [] if bug.tests_a_fixed_part else [*_test_paragraphs(bug, run)]
+def _verification_paragraphs(bug: Bug, *, has_schedule: bool) -> Iterator[str]:
+    """Yield each test that we have for a bug, the quickest one first."""
     if has_schedule:
         yield "This plays the bug on your real servers, in one VM, and fails while it is there:"
         yield _code_block(f"mix compile\nmalachi-model findings {bug.name} --here", "sh")
-    if tests or not has_schedule:
-        yield from (reach_of_test(bug), *tests)
-
-
-def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
-    """Yield a bug's test, if it has one, and how to run it."""
-    if test := server_test(bug):
-        path = f"test/malachi/{server_test_name(bug)}"
-        yield f"Save it as `{path}`, and run `mix test {path}`:"
-        yield _code_block(test, "elixir")
-    elif bug.protocol_bug and run and (status := status_of(bug.protocol_bug)).promise:
-        yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
-        yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
-        write = f"malachi-model findings {status.counterexample} --exunit test/holes"
-        yield _code_block(
-            f"{write}\nmix test test/holes --only finding:{status.counterexample}", "sh"
-        )
+    if has_node_test(bug):
+        yield "These commands write a test of whole nodes with its helpers, and run it:"
+        yield _code_block("\n".join(node_test_commands(bug)), "sh")
+        yield "In the control, `trigger` is false."
+        yield _code_block(node_test_body(bug), "elixir")
     elif bug.scenarios:
-        yield "In a checkout of Malachi, these commands set up the test and run it:"
+        yield "In a checkout of Malachi, these commands set up a test of its frontend, and run it:"
         # Today's protocol would accept the bug.
         runs = (f"run --protocol documented --only {scenario}" for scenario in bug.scenarios)
         commands = ["init --lang elixir", *runs]
         yield _code_block("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
+    elif not has_schedule:
+        yield node_test_in_words(bug)
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:

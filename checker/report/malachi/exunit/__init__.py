@@ -1,6 +1,5 @@
-"""ExUnit tests for the bugs of today's Malachi, written from the checker's shortest runs.
+"""ExUnit tests that show Malachi's bugs on whole nodes.
 
-`todays_runs` finds the run of a counterexample, `elixir_steps` translates it to Elixir, and
-`elixir_files` makes the test files. The tests call `holes_helper.exs`, which imitates the servers
-around Malachi's own modules.
+`tests_of_bugs/` has the body of each bug's tests, `rig_helper.exs` starts the nodes and is their
+client, and `findings_helper.exs` decides which tests run. `node_tests` makes files of these.
 """

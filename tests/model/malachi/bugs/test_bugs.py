@@ -8,8 +8,6 @@ that harms a client, or None. `callers=today` selects the server code of Malachi
 import json
 import re
 import shlex
-import shutil
-import subprocess
 from dataclasses import replace
 from math import ceil
 from pathlib import Path
@@ -53,8 +51,8 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     smallest_change,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
-from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
+from malachi_model.checker.report.malachi.exunit.node_tests import node_test_body
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
@@ -164,7 +162,7 @@ def test_an_issue_links_each_place_in_one_release_and_has_the_steps_and_the_smal
 
     A bug that takes several repairs needs a smaller fix (`instead`).
     """
-    report = bug_report(bug, None)
+    report = bug_report(bug)
     links = re.findall(rf"\[`(\S+)`\]\({REPOSITORY}/blob/(\w+)/(\S+)#L(\d+)\)", report)
     first_option = re.search(r"(?m)^\*\*A\. .*", report)[0]
 
@@ -184,7 +182,7 @@ def test_an_issue_links_each_place_in_one_release_and_has_the_steps_and_the_smal
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_an_issue_has_at_most_400_words_before_its_test_and_none_of_our_own_terms(bug):
     """Outside code blocks, it has no names such as f1, r0.s0, F15 or A3, and no rule ids."""
-    report = bug_report(bug, None, has_schedule=has_schedule(bug))
+    report = bug_report(bug, has_schedule=has_schedule(bug))
     prose = re.sub(r"(?s)```.*?```", "", report)
 
     assert len(report.partition("```")[0].split()) <= 400
@@ -205,7 +203,7 @@ def test_a_report_fits_one_screen_and_says_what_its_bug_needs(bug, capsys):
     assert rows + lines_of_the_searches <= 24
     assert all(part in report for part in (bug.seen_as, *bug.steps, next(iter(bug.places))))
     assert smallest_change(bug) in report or bug.status in {BugStatus.FIXED, BugStatus.WITHDRAWN}
-    for text in (report, bug_report(bug, None), " ".join(facts_of(bug).values())):
+    for text in (report, bug_report(bug), " ".join(facts_of(bug).values())):
         assert ("only a remote shell can start" in text) == bug.needs_split
         assert ("which is off by default" in text) == bool(bug.needs_setting)
         assert bug.known_upstream in text
@@ -237,43 +235,12 @@ def test_json_has_the_status_and_keeps_the_released_values(name, status, evidenc
     assert {*map(type, row["places"].values())} == {str}
 
 
-@pytest.mark.parametrize(
-    ("name", "said"),
-    [
-        ("empty-before-last", "covers only the part that Malachi has fixed"),
-        ("low-horizon", "own `BrokerServer`, so it can see the smallest fix. It failed"),
-        ("returning-primary", "can see the smallest fix. We have not run it without"),
-        ("split-ids", "can see the smallest fix. We have not run it with that fix"),
-        ("gap-before-empty", "The conformance test runs Malachi's own `SegmentRead`"),
-        ("thin-tail", "cannot see the smallest fix, because it only imitates `SelfHealing`"),
-        ("stale-end", "cannot see the smallest fix, because it only imitates `BrokerServer`"),
-        ("late-move", "We have no ExUnit test"),
-    ],
-)
-def test_a_report_says_whether_its_test_can_see_the_smallest_fix(name, said):
-    assert said in reach_of_test(BUGS[name])
-    assert said in bug_report(BUGS[name], None)
+def test_an_issue_has_the_test_of_whole_nodes_and_its_commands_or_says_that_there_is_none():
+    report = bug_report(BUGS["thin-tail"])
 
-
-@pytest.mark.parametrize("name", [it.name for it in BUGS.values() if it.test_has_run])
-def test_a_test_that_we_have_run_is_whole_in_its_report(name):
-    test = server_test(BUGS[name])
-
-    assert "BrokerServer.start_link" in test
-    assert (test in bug_report(BUGS[name], None)) != BUGS[name].tests_a_fixed_part
-
-
-@pytest.mark.long
-@pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
-def test_the_tests_against_malachis_servers_are_well_formed_elixir(tmp_path):
-    """Only their formatting is checked, because running them needs a checkout of Malachi."""
-    for bug in (each for each in BUGS.values() if server_test(each)):
-        (tmp_path / f"{bug.name}.exs").write_text(server_test(bug), "utf-8")
-
-    check = ["mix", "format", "--check-formatted", "*.exs"]
-    done = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True, check=False)
-
-    assert done.returncode == 0, done.stderr
+    assert node_test_body(BUGS["thin-tail"]) in report
+    assert "thin-tail --exunit test/holes\nmix test test/holes/thin_tail_test.exs" in report
+    assert "We have no ExUnit test" in bug_report(BUGS["late-move"])
 
 
 def test_the_manual_ranks_the_same_bugs_first():
@@ -295,7 +262,7 @@ def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts
     assert bug_row(bug)[-1] == "none"
     assert (bug.name in list(plan_lines())[-1]) == (not bug.fixed_in)
     assert facts_of(bug)["Fix B"].startswith("We know no complete fix.")
-    assert "We know no complete fix." in bug_report(bug, None)
+    assert "We know no complete fix." in bug_report(bug)
 
 
 def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
@@ -324,7 +291,7 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
 
     printed = capsys.readouterr().out
     assert re.search(r"In the model +Its run is below", printed)
-    assert not re.search(r"findings short-set(?! --issue| --fixes)", printed)
+    assert not re.search(r"findings short-set(?!\s+--(issue|fixes|exunit))", printed)
 
 
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):

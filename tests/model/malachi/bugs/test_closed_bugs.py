@@ -16,12 +16,11 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     bugs_in,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
-from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, read_fixes
+from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.model.malachi.fixes.fix_check import unfixed
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.building import tolerance_for
 from malachi_model.checker.report.malachi.bugs.expectations import broken_budgets
-from malachi_model.checker.report.malachi.bugs.required_tests import required_tests
 from malachi_model.checker.support.verdicts import Failed, Passed
 from malachi_model.checker.tools.known_bugs.findings_searches import search_closed_cases
 from malachi_model.reference.releases import NEWEST, OLDEST
@@ -161,12 +160,6 @@ def test_a_command_notes_an_entry_for_a_closed_bug_once(command, tmp_path, capsy
 
     assert run([*command.split(), "--config", str(config)]) == 0
     assert "".join(capsys.readouterr()).count("Note: Malachi fixed refused-command in") == 1
-
-
-def test_the_exunit_tests_of_closed_cases_have_to_pass_in_the_release_with_the_fix():
-    assert {"F60", "F6", "F52"} <= required_tests(NO_FIXES)
-    assert "F8" not in required_tests(NO_FIXES)
-    assert not required_tests(NO_FIXES.on(OLDEST))
 
 
 @pytest.mark.parametrize(

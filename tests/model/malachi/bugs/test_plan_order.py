@@ -9,15 +9,12 @@ import re
 from itertools import pairwise
 from pathlib import Path
 
-import pytest
-
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -122,20 +119,6 @@ def test_a_bug_report_asks_for_its_changes_in_that_order():
 
         assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)
         assert_in_order(re.findall(rf"the repair `{NAME}`", before))
-
-
-@pytest.mark.slow
-def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
-    """Generate the Elixir tests of the counterexamples with several repairs, and check
-    each test's comment.
-    """
-    several = [it.counterexample for it in STATUSES.values() if it.promise and len(it.repairs) > 1]
-
-    assert run(["findings", *several, "--exunit", str(tmp_path)]) == 0
-
-    files = (re.sub(r"\n *# ", " ", each.read_text()) for each in tmp_path.glob("*_test.exs"))
-    comments = [each for text in files for each in text.split("@tag finding:")]
-    assert max(map(assert_described_in_order, comments)) > 1
 
 
 def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():

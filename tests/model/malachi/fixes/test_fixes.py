@@ -319,7 +319,7 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
     assert comparison.worse
     assert bug.warning_run in HARMFUL_RUNS
     assert bug.warning in facts_of(bug)["Fix A"]
-    assert (bug.risk or bug.warning) in bug_report(bug, None)
+    assert (bug.risk or bug.warning) in bug_report(bug)
     step = step_of(bug)
     if step and bug.warning_run in RESULTS[step.after].harms.values():
         assert "Our step does that too" in bug.warning
@@ -333,7 +333,7 @@ def test_the_whole_report_gives_the_place_in_the_order(bug):
 
     assert (f"as step {step.number} of" if step else "No step") in text
     assert ("We compared our model" in text) == bool(step)
-    assert not re.search(r"(?i)\b(un)?safe\b", text + bug_report(bug, None))
+    assert not re.search(r"(?i)\b(un)?safe\b", text + bug_report(bug))
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
