@@ -77,10 +77,7 @@ def test_a_reachable_counterexample_opens_a_bug_that_its_repairs_close(status):
     With them, no run harms.
     """
     found = shortest_run(status.scope)
-    moments = found.moments
-    opened = {
-        it.name for each in moments for it in each.facts if isinstance(it, facts.BugTriggered)
-    }
+    opened = {it.name for it in found.facts if isinstance(it, facts.BugTriggered)}
     repairs = with_dependencies(status.repairs)
 
     assert any({*each.repairs} & {*repairs} for each in PROTOCOL_BUGS if each.name in opened)
