@@ -191,7 +191,9 @@ def _brokers_called(state: State, step: Step) -> Iterable[Broker]:  # noqa: PLR0
         case (("expire" | "lapse" | "drop" | "retain"), _):
             return _replicas(it for it in listed if it.length is not None)
         case (("consume" | "split" | "merge" | "close"), _):
-            return [it.replica_set[0] for it in known.values()]
+            # A frontend keeps the head that it has opened, even if its view does not list that.
+            heads = state.frontends[step.frontend].heads.values()
+            return [it.replica_set[0] for it in (*known.values(), *heads)]
         case (("write" | "heal" | "trim"), _):
             return state.constants.brokers
         case _:

@@ -1,13 +1,18 @@
 """The runs of the machine that the servers are given. None of this needs Elixir."""
 
+from itertools import islice
+
 import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.servers.machine_runs import machine_run
 from malachi_model.checker.conform.servers.steering import FOLLOWED, obstacles
 from malachi_model.checker.conform.servers.walks import BUDGETED, start_of_walks, walk
+from malachi_model.checker.machine.connections import delay_of, link_of, node_of
 from malachi_model.checker.machine.transitions import harm_by_name
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import ROOT, Step
 from malachi_model.reference.releases import NEWEST
 
 BLANK_PRIMARY = "machine:write=2,wipe=1,callers=today"
@@ -87,3 +92,13 @@ def test_the_walks_take_each_action_of_their_budgets_and_repeat():
     assert missing == set()
     assert {*BUDGETED} <= {*FOLLOWED}
     assert [it.step for it in walk(start, "0")] == [it.step for it in walk(start, "0")]
+
+
+def test_a_split_waits_for_the_link_to_a_head_that_its_view_does_not_list():
+    state = [*islice(walk(start_of_walks(NEWEST), "7/502"), 25)][-1].after
+    front = state.frontends["f1"]
+    assert front.heads[ROOT].id not in state.rules.metadata(front).segments
+
+    delay = delay_of(state, Step(actions.split, (ROOT,), "f1", 0))
+
+    assert link_of(delay.first) == ("n1", node_of(front.heads[ROOT].replica_set[0]))
