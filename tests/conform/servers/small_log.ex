@@ -73,7 +73,7 @@ defmodule SmallLog.Broker do
   end
 
   def handle_info({:ping, sender}, peers) do
-    send(sender, :pong)
+    send(sender, if(SmallLog.Mistake.name() == :echo, do: {:ping, self()}, else: :pong))
     {:noreply, peers}
   end
 

@@ -42,7 +42,7 @@ pytestmark = [
 def logs(tmp_path_factory):
     """A folder with a compiled checkout for each mistake, and the correct one in `none`."""
     folder = tmp_path_factory.mktemp("logs")
-    mistakes = ["none", "escape", "real_sleep", *RACES]
+    mistakes = ["none", "escape", "real_sleep", "echo", *RACES]
     script = [HERE / "build_small_logs.exs", folder, *mistakes]
     subprocess.run(["elixir", "--erl", vm.VM_FLAGS, *script], check=True, capture_output=True)
     return folder
@@ -172,6 +172,15 @@ def test_a_cause_excuses_only_its_violations_and_not_once_it_is_fixed(logs, case
 def test_an_escape_is_undecided_and_named(mistake, words, logs, capsys):
     assert command(logs / mistake, "--runs", 1) == Exit.UNDETERMINED
     assert words in capsys.readouterr().out
+
+
+def test_time_passes_while_nodes_answer_each_other_without_an_end(logs):
+    with vm.Vm(find_build(logs / "echo"), vm.compile_scheduler(DRIVER)) as started:
+        played = play(started, TWO_AT_ONCE)
+
+    assert played.cluster.steps > 2_000
+    assert played.violations == []
+    assert all(record.acknowledged for record in played.history.records.values())
 
 
 def test_runs_that_the_time_cuts_off_are_no_pass(logs):

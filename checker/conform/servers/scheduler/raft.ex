@@ -79,7 +79,8 @@ defmodule Scheduler.Raft do
     Enum.min_by(voters, &:erlang.phash2/1, fn -> :undefined end)
   end
 
-  def members({name, node} = server, _timeout \\ nil) do
+  def members(location, _timeout \\ nil) do
+    {name, node} = server = one_of(location)
     voters = Inside.request(:voters)
 
     if node in voters and Inside.here() in voters do
@@ -96,17 +97,27 @@ defmodule Scheduler.Raft do
     end
   end
 
-  def process_command({name, _} = server, command, timeout) do
+  def process_command(location, command, timeout) do
+    {name, _} = server = one_of(location)
     call(server, {elem(command, 0), name, command}, timeout)
   end
 
-  def consistent_query({name, _} = server, query, timeout) do
+  def consistent_query(location, query, timeout) do
+    {name, _} = server = one_of(location)
     call(server, {:query, name, query}, timeout)
   end
 
   def local_query({name, _} = server, query, _timeout \\ nil) do
     {:ok, {{0, 0}, query.(peek(name))}, server}
   end
+
+  # Given a list of members, `ra` tries each.
+  defp one_of([first | _] = servers) do
+    voters = Inside.request(:voters)
+    Enum.find(servers, first, fn {_, node} -> node in voters end)
+  end
+
+  defp one_of(server), do: server
 
   defp call(server, request, timeout) do
     {:ok, StandIn.Erlang.apply(:gen_server, :call, [@server, request, timeout]), server}

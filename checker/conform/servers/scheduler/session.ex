@@ -20,7 +20,9 @@ defmodule Scheduler.Session do
 
   # The order of atoms in a map depends on when they were made, so these exist from the start.
   @nodes Map.new(~w(cp n1 n2 n3 n4 n5)a, &{Atom.to_string(&1), &1})
-  @most_events 100_000
+  # After so many messages without a lull, each further one takes time.
+  @most_at_once 1_000
+  @lag_ms 2
 
   def main([cache, data | beams]) do
     :logger.set_primary_config(:level, :none)
@@ -152,23 +154,27 @@ defmodule Scheduler.Session do
     next = next_message(world, limits)
 
     cond do
-      world.steps - limits.first_step > @most_events ->
-        throw({:give_up, "the nodes keep sending each other messages, and never wait"})
-
       stop?(limits.stop, next, world, limits) ->
         {stop_at(next, world, limits), world}
 
-      next != nil ->
+      next != nil and (world.streak < @most_at_once or lag(world, limits)) ->
         {link, label} = next
-        world |> World.arrive(link, label) |> run(limits)
+        %{world | streak: world.streak + 1} |> World.arrive(link, label) |> run(limits)
 
       Clock.next_time(world.timers) <= limits.deadline ->
-        world |> World.fire() |> run(limits)
+        %{world | streak: if(next, do: world.streak, else: 0)} |> World.fire() |> run(limits)
 
       true ->
         Clock.set(limits.deadline)
         world
     end
+  end
+
+  # Nodes that answer each other without an end must not stop the clock, since a timeout may end that.
+  # Returns whether a message's time has passed, which it does only if nothing else is due first.
+  defp lag(world, limits) do
+    arrival = Clock.now() + @lag_ms
+    arrival <= limits.deadline and arrival <= Clock.next_time(world.timers) and Clock.set(arrival) == :ok
   end
 
   # With priorities, each link has a fixed rank, as each thread has in PCT. Otherwise age decides.

@@ -29,6 +29,8 @@ defmodule Scheduler.World do
             network: %Network{},
             # How often a message with each label has arrived
             arrived: %{},
+            # How many messages have arrived since none was left
+            streak: 0,
             steps: 0,
             events: []
 
