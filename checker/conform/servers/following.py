@@ -49,7 +49,7 @@ class Following:
             steering = self.follow(vm, run.start, run.strides)
             if steering and run.invariant:
                 steering.finish()
-                found = steering.run.violations.values()
+                found = steering.run.violations
                 self.violation = min(
                     found, key=lambda it: it.invariant != run.invariant, default=None
                 )

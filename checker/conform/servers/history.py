@@ -194,7 +194,7 @@ class Violation:
 
     @property
     def subject(self) -> tuple[str, str]:
-        """The invariant, and the record, setting, server or range. These tell violations apart."""
+        """The invariant, and the record, setting, server or range: what `--base` compares."""
         if self.server:
             return self.invariant, self.server
         if self.change:

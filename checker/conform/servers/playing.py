@@ -32,6 +32,7 @@ from malachi_model.checker.conform.servers.schedules import (
 from malachi_model.checker.conform.servers.vm import Fields, UndecidedError, Vm
 from malachi_model.reference.machine import invariants
 from malachi_model.reference.machine.optional import groups
+from malachi_model.reference.machine.state import State
 
 REFRESH_MS = 1_100
 """A little more than the time between two refreshes of a node."""
@@ -48,9 +49,11 @@ class Run:
 
     def __init__(self, vm: Vm, setup: Setup, *, is_traced: bool = False) -> None:
         self.history = History(setup)
-        self.violations: dict[tuple[str, str], Violation] = {}
+        self.violations: list[Violation] = []
         self._is_traced, self._is_at_rest = is_traced, False
-        self._incomplete: list[tuple[str, str]] = []
+        self._completed = 0
+        self._lasting: dict[tuple[str, str], set[tuple[str, str]]] = {}
+        """What each invariant had found for each consumer, when it was last checked."""
         self._patience = PATIENCE
         self._changes_judged = 0
         self._bad_disk: str | None = None
@@ -70,6 +73,11 @@ class Run:
         """A hash of all that has happened, by which two runs can be compared."""
         text = json.dumps([self.cluster.steps, self.history.events], sort_keys=True)
         return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+    @property
+    def subjects(self) -> list[tuple[str, str]]:
+        """The subject of each violation."""
+        return [violation.subject for violation in self.violations]
 
     def _boot(self, setup: Setup) -> None:
         for node in setup.names:
@@ -282,7 +290,7 @@ class Run:
         checks = self._check_reads, self._check_writes, self._check_healing, self._check_rolls
         for check in (*checks, self._check_split):
             check()
-            if any(invariant not in judging.PASSING for invariant, _ in self.violations):
+            if any(it.invariant not in judging.PASSING for it in self.violations):
                 break  # more requests would only add consequences of what has gone wrong
         self._judge_disks()
         for change, harm in judging.undone_changes(self.history):
@@ -411,10 +419,17 @@ class Run:
 
     def _judge_answers(self, consumer: Consumer, withheld: list[str]) -> None:
         state = judging.state_of(self.history, consumer, withheld)
-        pages = tuple(consumer.pages)
         for invariant in judging.OF_ANSWERS:
-            for record, harm in judging.violations(invariant, state, self.history):
-                self._fail(invariant.__name__, harm, record, pages=pages)
+            self._judge(invariant, state, consumer)
+
+    def _judge(self, invariant: judging.Invariant, state: State, consumer: Consumer) -> None:
+        """A violation that lasts counts once. One that comes back, or changes, counts again."""
+        check = invariant.__name__, consumer.name
+        before, self._lasting[check] = self._lasting.get(check, set()), set()
+        for record, harm in judging.violations(invariant, state, self.history):
+            self._lasting[check].add((record.value, harm))
+            if (record.value, harm) not in before:
+                self._fail(invariant.__name__, harm, record, pages=tuple(consumer.pages))
 
     def _settings(self) -> list[Settings]:
         """Return the values that the control plane has had, one after the other."""
@@ -444,28 +459,25 @@ class Run:
         consumer = self.clients.consumer
         state = judging.with_disks(judging.state_of(self.history, consumer), self.history)
         for invariant in judging.OF_DISKS:
-            for record, harm in judging.violations(invariant, state, self.history):
-                self._fail(invariant.__name__, harm, record, pages=tuple(consumer.pages))
+            self._judge(invariant, state, consumer)
         self._complete_violations()
 
     def _fail(self, invariant: str, harm: str, record: Record | None = None, **about: Any) -> None:  # noqa: ANN401 - fields
         where = (record and record.place) or about.get("segment")
         time = self.history.events[-1]["time"]
         violation = Violation(invariant, harm, time, where.range if where else 0, record, **about)
-        if violation.subject not in self.violations:
-            self.violations[violation.subject] = violation
-            self._incomplete.append(violation.subject)
-            self.history.events.append({"kind": "violation", "time": time, "harm": harm})
+        self.violations.append(violation)
+        self.history.events.append({"kind": "violation", "time": time, "harm": harm})
 
     def _complete_violations(self) -> None:
         """Add the disks and the nodes' beliefs to new violations. Neither changes the run."""
-        subjects, self._incomplete = self._incomplete, []
-        if subjects and self._is_traced:
+        new, self._completed = range(self._completed, len(self.violations)), len(self.violations)
+        if new and self._is_traced:
             self.cluster.ask("audit")
             looks = self.clients.look() if self._is_at_rest else {}
-            for subject in subjects:
-                found = self.violations[subject]
-                self.violations[subject] = replace(found, audit=self.history.audit, looks=looks)
+            for at in new:
+                found = self.violations[at]
+                self.violations[at] = replace(found, audit=self.history.audit, looks=looks)
 
 
 def play(vm: Vm, schedule: Schedule, *, is_traced: bool = False) -> Run:

@@ -64,13 +64,13 @@ class Bench(ExitStack):
         if not run.violations:
             return Trial(run)
         traced = play(self.vm, run.schedule, is_traced=True)
-        if traced.violations.keys() != run.violations.keys():
+        if traced.subjects != run.subjects:
             raise UndecidedError(
                 "a run does not repeat, so the code depends on something outside the scheduler"
             )
         trial = Trial(traced)
         in_base: Collection[tuple[str, str]] | None = None
-        for violation in traced.violations.values():
+        for violation in traced.violations:
             causes = causes_of(violation, traced.history)
             trial.shown.update(causes)
             if open_bugs := [bug for bug in causes if bug not in self._fixed]:
@@ -91,7 +91,7 @@ class Bench(ExitStack):
         if self._base_vm is None:
             self._base_vm = self.enter_context(Vm(self._base, self._scheduler))
         try:
-            return play(self._base_vm, schedule).violations.keys()
+            return play(self._base_vm, schedule).subjects
         except UndecidedError as error:
             raise UndecidedError(f"in {self._base.checkout}: {error}") from None
 
@@ -123,7 +123,7 @@ class Shrinking:
     def _try(self, schedule: Schedule) -> bool:
         self._runs_left -= 1
         run = play(self._bench.vm, schedule)
-        if all(invariant != self._invariant for invariant, _ in run.violations):
+        if all(it.invariant != self._invariant for it in run.violations):
             return False
         trial = self._bench.judge(run)
         trial.new.sort(key=lambda violation: violation.invariant != self._invariant)

@@ -77,7 +77,7 @@ def play_traced(vm: Vm, schedule: Schedule) -> tuple[Run, Played]:
 
 def judge_run(bug: Bug, run: Run, played: Played) -> Tested:
     """Return what one run of a bug's schedule says about that bug."""
-    causes = [(it, causes_of(it, run.history)) for it in run.violations.values()]
+    causes = [(it, causes_of(it, run.history)) for it in run.violations]
     for violation, bugs in causes:
         if bug.name in bugs:
             return Tested(bug, Result.SHOWN, violation.harm)
