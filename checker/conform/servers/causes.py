@@ -17,6 +17,14 @@ HIDDEN = {*UNREAD, "own_writes_are_served"}
 SKIPPED = {*HIDDEN, "keys_keep_their_order"}
 """A consumer has not got a record. It may have gone past it."""
 UNWRITABLE = "produce_succeeds"
+BLOCKED = {
+    *UNREAD,
+    UNWRITABLE,
+    HEALING_RESTORES_COPIES,
+    "owed_roll_blocks_nothing",
+    "split_succeeds",
+}
+"""At rest, something that needs the control plane does not get done."""
 FAILED_READ = "reads_fail_only_for_a_cause"
 FORGOTTEN = "topic_stays_known"
 UNDONE = "confirmed_settings_stay"
@@ -267,6 +275,22 @@ def first_source(seen: Evidence) -> bool:
 
 
 @cause
+def scrubbed_copy(seen: Evidence) -> bool:
+    """A scrub has asked for a source, and its node no longer has a record of its short copy."""
+    violation, place = seen.violation, seen.place
+    if violation.invariant != "acknowledged_is_durable" or place is None:
+        return False
+    now = next((it for it in violation.audit if it.covers(place)), None)
+    holders = [node for node in now.copies if place.offset in now.copies[node]] if now else []
+    scrubbing = {it["from"] for it in seen.messages("verify_segment")}
+    return bool(holders) and any(
+        sealed.covers(place) and place.offset < sealed.end_at(node) < (sealed.end or 0)
+        for _, sealed in seen.seals()
+        for node in scrubbing.difference(holders)
+    )
+
+
+@cause
 def lagging_follower(seen: Evidence) -> bool:
     """With group commit, each catch-up misses the batch that the primary has not flushed yet."""
     violation = seen.violation
@@ -397,6 +421,28 @@ def unread_vnode(seen: Evidence) -> bool:
     is_early = all(seen.violation.time <= time for time in rest)
     is_passing = is_early and not (boot_ring(seen) or unheard_ring(seen))
     return seen.violation.invariant == FORGOTTEN and seen.has_moved_its_topic and is_passing
+
+
+@cause
+def unheard_split(seen: Evidence) -> bool:
+    """The topic is still fenced for a move, of which no other node had heard in time."""
+    commands = seen.commands()
+    steps = [it for it in commands if it.name.endswith("_migration") or it.name == "extract_topic"]
+    return (
+        seen.violation.invariant in BLOCKED
+        and any(it.refusal == "migrating" for it in commands)
+        and any(fence is steps[-1] for fence in seen.unheard_splits())
+    )
+
+
+@cause
+def unprobed_range(seen: Evidence) -> bool:
+    """A broker that has started without the topic serves nothing of its active segment."""
+    page = seen.page
+    if seen.violation.invariant != "own_writes_are_served" or page is None:
+        return False
+    starts = [it.start for it in page.view if it.end is None]
+    return page.ends.get(page.range) in {0, *starts} and seen.has_started_blind(page.node)
 
 
 @cause

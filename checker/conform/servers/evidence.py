@@ -13,8 +13,12 @@ from malachi_model.checker.conform.servers.history import (
     Violation,
 )
 from malachi_model.checker.conform.servers.schedules import CONTROL_PLANE
+from malachi_model.checker.conform.servers.vm import Fields
 
 NODE_STOPS = ("crash", "restart", "blackout", "wipe")
+GOSSIP = ("ping", "ping_req", "ping_relay", "ack", "ack_relay", "join", "join_ok")
+"""The messages of the membership, which carry the ring."""
+LEASE_MS = 15_000
 
 
 @dataclass(frozen=True)
@@ -48,6 +52,11 @@ class Evidence:
         """Return the commands so far."""
         return [it for it in self.history.commands if it.time <= self.violation.time]
 
+    def messages(self, *labels: str) -> list[Fields]:
+        """Return the messages with these labels that have arrived so far."""
+        found = (it for it in self.history.events if it.get("label") in labels)
+        return [it for it in found if it["time"] <= self.violation.time]
+
     def has_move(self, *names: str) -> bool:
         """Return whether there has been a move of one of these kinds."""
         moves = self.history.moves
@@ -75,6 +84,26 @@ class Evidence:
             if any(booted_at <= time <= killed_at for time in moved_at) and booted_at < killed_at:
                 found.add(node)
         return found
+
+    def has_started_blind(self, node: str) -> bool:
+        """Return whether a node's broker has restarted, and could not read the topic's vnode."""
+        answered = [it["time"] for it in self.messages("query.reply") if it["node"] == node]
+        is_unanswered = any(it not in answered for it in sorted(self.restarts(node, "broker"))[-1:])
+        has_vnodes = self.history.setup.settings.get("log_vnodes", 1) > 1
+        return has_vnodes and (is_unanswered or node in self.brokers_with_an_old_ring())
+
+    def unheard_splits(self) -> list[Command]:
+        """Return each fence for the topic's move whose sender then gossiped nothing for a lease."""
+        gossip = self.messages(*GOSSIP)
+        return [
+            fence
+            for fence in self.commands()
+            if fence.name == "begin_migration"
+            and not any(
+                it["from"] == fence.sender and fence.time < it["time"] < fence.time + LEASE_MS
+                for it in gossip
+            )
+        ]
 
     def audited(self) -> Iterator[tuple[int, Segment]]:
         """Yield each segment of the harmed range with its copies, at each time of an audit."""

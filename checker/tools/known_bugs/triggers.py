@@ -237,6 +237,16 @@ def first_source(run: Played) -> bool:
 
 
 @trigger
+def scrubbed_copy(run: Played) -> bool:
+    """A node has restarted while a follower's copy was short, and no other follower's was whole."""
+    return any(
+        segment.end is not None
+        and all(segment.end_at(it) < segment.end for it in segment.replicas if it != node)
+        for node, segment in run.segments_at("restart")
+    )
+
+
+@trigger
 def lagging_follower(run: Played) -> bool:
     """With group commit, one follower was behind when the other stopped."""
     return run.whole.has_group_commit and any(
@@ -327,6 +337,18 @@ def unheard_ring(run: Played) -> bool:
     written = Counter(it.time for it in run.history.commands if it.name == "advance")
     heard = Counter(it["time"] for it in run.history.events if it.get("label") == "advance.reply")
     return any(written[time] > heard[time] == 1 for time in run.times_of("split-vnode"))
+
+
+@trigger
+def unheard_split(run: Played) -> bool:
+    """A node has fenced the topic for its move, and has not gossiped since."""
+    return bool(run.whole.unheard_splits())
+
+
+@trigger
+def unprobed_range(run: Played) -> bool:
+    """The consumer has asked a broker that had started without the topic."""
+    return any(run.whole.has_started_blind(page.node) for page in run.pages)
 
 
 @trigger

@@ -117,6 +117,18 @@ def unhealed(*ends):
     return violation("healing_restores_copies", segment=short, looks=LIVE, audit=(short,))
 
 
+def lost(*ends):
+    now = segment(*ends, length=2)
+    return violation("acknowledged_is_durable", record=record(1, 0), audit=(now,))
+
+
+def message(label, sender, receiver):
+    return {"kind": "message", "label": label, "from": sender, "node": receiver}
+
+
+FENCE, PING = command("begin_migration"), message("ping", "n1", "n2")
+MIGRATING = replace(command("register_segment"), refusal="migrating")
+SCRUB = message("verify_segment", "n2", "n1")
 MOVED, RING, REST = command("extract_topic"), command("advance"), {"kind": "rest"}
 CONFLICT = replace(RING, refusal="conflict")
 CASES = {
@@ -189,6 +201,14 @@ CASES = {
     "killed before the move": (unwritable("no_such_range"), ["kill n2 broker", MOVED], []),
     "another broker": (unwritable("no_such_range"), [MOVED, "kill n1 broker"], []),
     "booted since": (unwritable("no_such_range"), [MOVED, "restart n2", "kill n2 broker"], []),
+    "unheard-split": (unwritable("migrating"), [FENCE, MIGRATING], ["unheard-split"]),
+    "gossip has spread the split": (unwritable("migrating"), [FENCE, PING, MIGRATING], []),
+    "the move has gone on": (unwritable("migrating"), [FENCE, MIGRATING, MOVED], []),
+    "nothing was refused": (unwritable("no_quorum"), [FENCE], []),
+    "scrubbed-copy": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2)), SCRUB], ["scrubbed-copy"]),
+    "no scrub": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2))], []),
+    "a whole copy is gone": (lost(2, 0, 0), [seal(segment(2, 2, 0, length=2)), SCRUB], []),
+    "every copy is gone": (lost(0, 0, 0), [seal(segment(2, 1, 0, length=2)), SCRUB], []),
     "reshard-crash": (CRASH, ["stall n2 membership"], ["reshard-crash"]),
     "another node has stalled": (CRASH, ["stall n1 membership"], []),
     "another server": (replace(CRASH, server="Malachi.LogBroker"), ["stall n2 membership"], []),
@@ -217,6 +237,25 @@ def test_only_a_binding_that_had_failed_may_undo_a_newer_one(is_confirmed, expec
 
     assert undone is changes[1]
     assert causes_of(violation("confirmed_settings_stay", change=undone), history) == expected
+
+
+@pytest.mark.parametrize(
+    ("vnodes", "horizon", "happenings", "expected"),
+    [
+        (2, 0, ["kill n1 broker"], ["unprobed-range"]),
+        (1, 0, ["kill n1 broker"], []),
+        (2, 1, ["kill n1 broker"], []),
+        (2, 0, ["kill n2 broker"], []),
+    ],
+)
+def test_an_empty_page_needs_a_start_without_the_vnode(vnodes, horizon, happenings, expected):
+    history = history_of(*happenings)
+    history.setup = Setup(settings={"log_vnodes": vnodes})
+
+    assert (
+        causes_of(replace(hidden(horizon), invariant="own_writes_are_served"), history) == expected
+    )
+    assert causes_of(hidden(horizon), history) == []
 
 
 def test_a_known_crash_does_not_hide_that_of_another_server():

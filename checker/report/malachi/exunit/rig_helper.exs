@@ -6,7 +6,34 @@
     defp put(source), do: :sys.replace_state(Malachi.LogBroker, &%{&1 | live_brokers: source}) && :ok
   end
 
+{:module, _, trap_code, _} =
+  defmodule Findings.Trap do
+    @moduledoc "Runs on a node, and fixes the outcome of a race."
+
+    @doc "For `:sys.replace_state/2`: drops the casts that wait for a paused server."
+    def lose_casts(state) do
+      receive do
+        {:"$gen_cast", _} -> lose_casts(state)
+      after
+        0 -> state
+      end
+    end
+
+    @doc "Suspends the first process that makes a call, until it is told `:release`."
+    def run(test, module, function, pattern) do
+      Process.flag(:priority, :max)
+      Code.ensure_loaded!(module)
+      :erlang.trace_pattern({module, function, length(pattern)}, [{pattern, [], []}], [:local])
+      :erlang.trace(:all, true, [:call])
+      send(test, {self(), :set})
+      receive do: ({:trace, pid, :call, _} -> :erlang.suspend_process(pid))
+      send(test, {self(), :caught})
+      receive do: (:release -> :ok)
+    end
+  end
+
 :persistent_term.put(Findings.View, view_code)
+:persistent_term.put(Findings.Trap, trap_code)
 
 defmodule Findings.Rig do
   @moduledoc """
@@ -116,7 +143,10 @@ defmodule Findings.Rig do
     wait("the name to be free", fn -> :erl_epmd.port_please(short, ~c"127.0.0.1") == :noport end)
     {:ok, _, _} = :peer.start(%{name: short, host: ~c"127.0.0.1", longnames: true, args: rig.vm, wait_boot: 60_000})
     on(rig, name, :code, :add_paths, [:code.get_path()])
-    on(rig, name, :code, :load_binary, [Findings.View, ~c"rig_helper.exs", :persistent_term.get(Findings.View)])
+
+    for module <- [Findings.View, Findings.Trap],
+        do: on(rig, name, :code, :load_binary, [module, ~c"rig_helper.exs", :persistent_term.get(module)])
+
     :persistent_term.put({:os_pid, host(rig, name)}, on(rig, name, System, :pid, []))
     level = if System.get_env("FINDINGS_LOG"), do: :info, else: :emergency
 
@@ -186,6 +216,20 @@ defmodule Findings.Rig do
     Process.exit(old, :kill)
     wait("a new #{kind}", fn -> pid.() not in [nil, old] end)
     :sys.get_status(server(rig, name, kind), 30_000)
+  end
+
+  @doc "Holds the first process of a node that calls a function with arguments that match a pattern."
+  def trap(rig, name, module, function, pattern) do
+    trap = Node.spawn(host(rig, name), Findings.Trap, :run, [self(), module, function, pattern])
+    receive do: ({^trap, :set} -> trap)
+  end
+
+  def caught?(trap) do
+    receive do
+      {^trap, :caught} -> true
+    after
+      20_000 -> false
+    end
   end
 
   def wait(what, check, ms \\ 40_000) do
