@@ -54,7 +54,7 @@ class EditRuns:
     protocol: Protocol
     near: NearEdit
     budget: int
-    """What its runs may cost together, in runs of the usual length."""
+    """How many runs it plays."""
     proof: ProofNews | None = None
 
     def proof_items(self) -> Iterator[Item]:
@@ -133,18 +133,24 @@ class EditCheck:
 
         The protocols take turns, each with a whole round or with `pause_after` trials.
         """
-        with METER.running("edit-guided runs"):
-            while due := [it for it in self.runs if it.near.tally.spent < share * it.budget]:
+        with METER.running(f"{self._unit}s"):
+            while due := [it for it in self.runs if it.near.tally.runs < share * it.budget]:
                 for each in due:
                     if REQUEST.is_made:
                         return None
-                    each.near.play_round(each.budget - each.near.tally.spent, workers, pause_after)
+                    each.near.play_round(each.budget - each.near.tally.runs, workers, pause_after)
                     if each.near.tally.failing is not None:
                         return self._shrunk_failure(each, out)
-                spent = sum(it.near.tally.spent for it in self.runs)
-                METER.advance(self, spent / sum(it.budget for it in self.runs))
-                METER.show(counted(sum(it.near.tally.runs for it in self.runs), "edit-guided run"))
+                played = sum(it.near.tally.runs for it in self.runs)
+                METER.advance(self, played / sum(it.budget for it in self.runs))
+                METER.show(counted(played, self._unit))
         return None
+
+    @property
+    def _unit(self) -> str:
+        """The name of one of its runs. Only those of Malachi's protocols are guided."""
+        is_guided = all(it.protocol.is_of_malachi for it in self.runs)
+        return "edit-guided run" if is_guided else "compared run"
 
     def _shrunk_failure(self, failed: EditRuns, out: OutFolder | None) -> ShrunkRun | None:
         trial = failed.near.tally.failing
@@ -166,7 +172,7 @@ class EditCheck:
         """Decide the outcome, given what the rest of the check has found."""
         if is_broken:
             self.outcome = "inherited" if is_inherited else "broken"
-        elif not is_finished or any(it.near.tally.spent < it.budget for it in self.runs):
+        elif not is_finished or any(it.near.tally.runs < it.budget for it in self.runs):
             self.outcome = "unfinished"
         elif are_numbers_changed or self.edits_machine or self.differences():
             self.outcome = "changed"
@@ -237,7 +243,7 @@ class EditCheck:
             yield Failed("the edit", f"no new violation was found, but {self._change}", "changed")
         elif self.runs and (self.is_recorded or self.outcome != "not equivalent"):
             played = sum(runs.near.tally.runs for runs in self.runs)
-            yield Passed("the edit", played, "edit-guided run")
+            yield Passed("the edit", played, self._unit)
         if self.outcome == "changed" and missed:
             # Where a change can pass, nothing else would keep untried code from passing.
             is_optional = self.fails_if_changed
@@ -425,9 +431,10 @@ class EditCheck:
 def _runs_line(runs: EditRuns) -> str:
     tally = runs.near.tally
     played = f"{counted(tally.runs, 'run')} of {the_protocol(runs.protocol.adjective)}"
+    how = "Guided by the edit" if runs.protocol.is_of_malachi else "Compared step by step"
     if tally.failing is not None:
-        return f"Guided by the edit: {played}. The last one breaks an invariant."
-    return f"Guided by the edit: {played}. A step had another result in {tally.mattered:,} of them."
+        return f"{how}: {played}. The last one breaks an invariant."
+    return f"{how}: {played}. A step had another result in {tally.mattered:,} of them."
 
 
 def probe_text(probe: Probe) -> str:

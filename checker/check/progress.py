@@ -223,4 +223,4 @@ class Progress:
 
 
 def _has_guided_runs_left(plan: Plan, protocol: Protocol) -> bool:
-    return any(it.protocol == protocol and it.near.tally.spent < it.budget for it in plan.guided)
+    return any(it.protocol == protocol and it.near.tally.runs < it.budget for it in plan.guided)

@@ -163,9 +163,8 @@ def table_lines(rows: Sequence[Row]) -> Iterator[str]:
         if result == VIOLATED:
             # The check may have stopped at the violation, and a bare 0 would seem to deny it.
             searched = searched if scopes else "none finished"
-            sampled = (
-                sampled if runs or not guided_runs else counted(guided_runs, "edit-guided run")
-            )
+            unit = "edit-guided run" if protocol.is_of_malachi else "compared run"
+            sampled = sampled if runs or not guided_runs else counted(guided_runs, unit)
         cells.append((label, result, searched, sampled))
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     for row in cells:

@@ -26,8 +26,6 @@ Preferences = tuple[tuple[str, float], ...]
 
 STRONGEST_PREFERENCE = 16
 """The factor of a kind without which some edited code never runs. Most runs then have that kind."""
-INVOLVED_PREFERENCE = 2 * STRONGEST_PREFERENCE
-"""A kind that the edited code itself deals with comes before those that only lead there."""
 STANDARD_ERRORS = 2
 """A kind is preferred only as far as its effect exceeds so many standard errors of chance."""
 
@@ -127,11 +125,6 @@ class Affinities:
         self._runs_with: Counter[str] = Counter()
         self._runs_showing: Counter[Hashable] = Counter()
         self._together: Counter[tuple[str, Hashable]] = Counter()
-        self._involved: set[str] = set()
-
-    def note_involved(self, names: Iterable[str]) -> None:
-        """Prefer kinds that need no statistics, such as a message that edited code has handled."""
-        self._involved.update(names)
 
     def note(self, names: Iterable[str], signs: Iterable[Hashable]) -> None:
         """Count a run that had these kinds and varied settings, and showed these signs."""
@@ -143,7 +136,7 @@ class Affinities:
 
     def preferences(self) -> Preferences:
         """Return the factors for the next runs. Each is that of the sign that needs it most."""
-        factors: dict[str, float] = dict.fromkeys(self._involved, INVOLVED_PREFERENCE)
+        factors: dict[str, float] = {}
         for name, sign in self._together:
             factor = 1 + (STRONGEST_PREFERENCE - 1) * self._need(name, sign)
             if factor > factors.get(name, 1):

@@ -52,7 +52,8 @@ def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path)
     outcome, evidence = outcome_of(done)
     assert outcome in edit.expected, f"with {FIRST_SEED}: {evidence}"
     # Even where `check` misses the harm, it must not end with 0.
-    assert done.returncode == (Exit.UNDETERMINED if outcome == "not exercised" else Exit.BROKEN)
+    is_undecided = outcome in {"not exercised", "not equivalent"}
+    assert done.returncode == (Exit.UNDETERMINED if is_undecided else Exit.BROKEN)
     validator("check").validate(json.loads(done.stdout))
     # The saved case expects the violation. A known miss leaves no case.
     assert (again.returncode == Exit.OK) == (outcome == "broken"), again.stdout

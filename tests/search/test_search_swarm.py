@@ -47,12 +47,3 @@ def test_only_the_kind_that_edited_code_needs_is_preferred():
 
     assert [name for name, factor in preferences if factor > 2] == ["c"]
     assert 60 < sum("c" in kinds for kinds in later) < 100
-
-
-def test_a_kind_that_edited_code_handles_is_preferred_at_once():
-    """`note_involved` raises a kind's weight above 1, without waiting for any run."""
-    affinities = Affinities()
-
-    affinities.note_involved(["c"])
-
-    assert dict(affinities.preferences())["c"] > 1

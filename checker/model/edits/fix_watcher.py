@@ -34,7 +34,6 @@ class FixWatcher:
 
     arranged_runs = len(CASES)
     fresh_share = FRESH
-    follow_ups = 0
 
     def __init__(self, comparison: Comparison) -> None:
         self._comparison = comparison
@@ -98,6 +97,6 @@ def try_guided_runs(
 ) -> None:
     """Add so many guided runs to a comparison, or fewer once it `is_done`."""
     guide = NearEdit(FixWatcher(comparison), first_seed)
-    while guide.tally.spent < runs and not (REQUEST.is_made or is_done()):
+    while guide.tally.runs < runs and not (REQUEST.is_made or is_done()):
         # The comparison is in this process, so the runs have to be too.
-        guide.play_round(runs - guide.tally.spent, workers=1)
+        guide.play_round(runs - guide.tally.runs, workers=1)

@@ -13,9 +13,7 @@ steps, and then try a lost disk, a late message or another request. Each kind of
 share of the trials, so a rare kind is tried as often as a common one. A known bug ends a run before
 the edit can do harm, so a place gets fewer trials if the runs through it have ended that way.
 
-A trial that goes back either continues at length, like an ordinary random run, or is a series of
-short `follow_ups` that share their beginning. Each finds harm that the other misses. An *arranged*
-trial plays the script of a seeded defect, which reaches a known race.
+An *arranged* trial plays the script of a seeded defect, which reaches a known race.
 
 The trials of a round follow from the first seed and the earlier rounds alone, so the result does
 not depend on time or on the number of workers.
@@ -25,7 +23,6 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from math import ceil
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
@@ -35,7 +32,7 @@ from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.versions.evidence import Evidence, gathering
 
 # The shares below balance finding new places against trying the known ones further. The exact
-# numbers are guesses. `python -m bench.detection.guided_runs` helps to judge a change.
+# numbers are guesses. `python -m bench.detection.edits` helps to judge a change.
 ROUND = 50
 """How many trials are chosen at once: enough to keep the workers busy, and few enough that a new
 place is soon used."""
@@ -45,15 +42,6 @@ ARRANGED = 0.3
 """The share of the runs that are arranged ones, until each of them has been played."""
 WITHOUT_DIFFERENCE = 0.15
 """The share of the others that go back to where edited code has given its recorded result."""
-AT_A_FALSE_GUARANTEE = 0.3
-"""The share that go back to a message that breaks its guarantee, if there is one."""
-FOLLOWED_UP = 0.35
-"""The share of the returns to a place that are a series of follow-ups."""
-REWOUND, REWOUND_WITHOUT_DIFFERENCE = 0.2, 0.75
-"""The share of those series that begin before their place. Where edited code has run and has not
-made a difference, what is lacking mostly has to happen earlier."""
-FOLLOW_UPS_IN_A_RUN = 4
-"""About so many follow-ups take as long as one other run."""
 MOST_TURNS = 4
 """The most turns of one trial. Each makes the beginning that has to be replayed longer."""
 AFTER_A_TURN = 200
@@ -85,22 +73,8 @@ class Trial(NamedTuple):
     """The `history` of the run that the last turn leaves."""
     arranged: int | None = None
     """The number of the arranged run that takes the place of the seed's."""
-    follow_ups: int = 0
-    """If not 0, the trial is so many short runs, which all go on from its last turn."""
-    is_rewound: bool = False
-    """Whether the follow-ups begin some requests before the turn, and then repeat those."""
     preferences: Preferences = ()
     """The kinds and settings that the seed's run prefers, if it is a swarm run."""
-
-    @property
-    def cost(self) -> int:
-        """How much of the budget the trial takes, in runs of the usual length."""
-        return ceil(self.runs / FOLLOW_UPS_IN_A_RUN)
-
-    @property
-    def runs(self) -> int:
-        """How many runs the trial consists of."""
-        return self.follow_ups or 1
 
     @property
     def seeds(self) -> tuple[int, ...]:
@@ -119,8 +93,6 @@ class Place(NamedTuple):
     lead: tuple[Any, ...] = ()
     differs: bool = True
     """False if edited code runs there, and gives its recorded result."""
-    is_suspect: bool = False
-    """Whether the edit has sent a message there that breaks its guarantee."""
     read: frozenset[object] = frozenset()
     """What the edited code has read there, if the watcher needs that to be kept."""
 
@@ -145,12 +117,8 @@ class Observation(NamedTuple):
     """Whatever saves the watcher from drawing this run again, when a later one leaves it."""
     false_guarantee: str | None = None
     """How a message has broken a guarantee on which the proof relies."""
-    mattered: int = 1
-    """If there is a `difference`, in how many of the trial's runs a step differed."""
     features: tuple[str, ...] = ()
     """The kinds and varied settings of a run without a turn, from which `Affinities` learns."""
-    involved: frozenset[str] = frozenset()
-    """The kinds of the messages that edited code has handled, or that only it has sent."""
     ends_in_known_bug: bool = False
     effect: str = ""
     """What clients notice of the edit, if the watcher has compared their answers."""
@@ -163,8 +131,6 @@ class Watcher(Protocol):
 
     arranged_runs: int
     """How many runs it has that are arranged to reach a race."""
-    follow_ups: int
-    """How many follow-ups it plays in a series, or 0 if it has none."""
     fresh_share: float
     """The share of its runs that begin with a new seed, once there is a place to go back to."""
 
@@ -257,8 +223,6 @@ class EditTally:
     """The counts and the outcome of the edit-guided runs."""
 
     runs: int = 0
-    spent: int = 0
-    """The sum of the costs of their trials."""
     mattered: int = 0
     """In how many of them a step had another result than on the recorded rules."""
     taken: set[str] = field(default_factory=set)
@@ -295,8 +259,6 @@ class NearEdit:
         # Known bugs do not count here: they lead to the rare states in which an edit may differ.
         self._others = _Places(self._dice, _Endings())
         """The places at which it has run, and has given the recorded result."""
-        self._suspect = _Places(self._dice, self._endings)
-        """The places at which it has sent a message that violates its guarantee."""
         self._affinities = Affinities()
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
         self._paused: list[Trial] = []
@@ -306,26 +268,16 @@ class NearEdit:
         """Trials that ran edited code, each with how many had passed its rarest probe before."""
 
     def trials_in_the_edit(self, budget: int) -> list[Trial]:
-        """Return played trials that cost about `budget`, and pass each probe that any has."""
-        chosen = []
-        for rank, trial in sorted(self._reaching, key=lambda pair: pair[0]):
-            if budget > 0 or rank == 0:
-                chosen.append(trial)
-                budget -= trial.cost
-        return chosen
+        """Return about `budget` played trials, which pass each probe that any has."""
+        ranked = sorted(self._reaching, key=lambda pair: pair[0])
+        return [trial for at, (rank, trial) in enumerate(ranked) if at < budget or rank == 0]
 
     def _draw_round(self, most: int) -> list[Trial]:
-        trials: list[Trial] = []
         preferences = self._affinities.preferences()
-        while most > 0 and len(trials) < ROUND:
-            trial = self.next_trial(preferences)
-            affordable = min(trial.follow_ups, most * FOLLOW_UPS_IN_A_RUN)
-            trials.append(trial._replace(follow_ups=affordable))
-            most -= trials[-1].cost
-        return trials
+        return [self.next_trial(preferences) for _ in range(min(most, ROUND))]
 
     def play_round(self, most: int, workers: int, pause_after: int | None = None) -> None:
-        """Play one round of trials, whose costs add up to at most `most`.
+        """Play one round of at most `most` trials.
 
         After `pause_after` trials, the rest of the round is left to the next call. The round ends
         early at a violation or an interrupt.
@@ -358,25 +310,16 @@ class NearEdit:
         if self._unplayed and dice.random() < ARRANGED:
             return Trial(next(self._seeds), arranged=self._unplayed.pop())
         if dice.random() >= self.watcher.fresh_share and (places := self._choose_places()).kinds:
-            # The trial that found the place may have been a series, but this one is drawn anew.
-            trial = places.draw(preferences)
-            trial = trial._replace(follow_ups=0, is_rewound=False)
-            if self.watcher.follow_ups and dice.random() < FOLLOWED_UP:
-                share = REWOUND_WITHOUT_DIFFERENCE if places is self._others else REWOUND
-                is_rewound = dice.random() < share
-                return trial._replace(follow_ups=self.watcher.follow_ups, is_rewound=is_rewound)
-            return trial
+            return places.draw(preferences)
         return Trial(next(self._seeds), preferences=preferences)
 
     def _choose_places(self) -> _Places:
         """Draw the corpus for the next trial, favouring the places that are closest to harm.
 
-        The three hold the places with a violated guarantee, those with a changed result, and those
-        at which edited code ran without a difference.
+        One holds the places with a changed result, and the other those at which edited code ran
+        without a difference.
         """
         dice, differing, others = self._dice, self._differing, self._others
-        if self._suspect.kinds and dice.random() < AT_A_FALSE_GUARANTEE:
-            return self._suspect
         if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):
             return differing
         return others
@@ -384,9 +327,8 @@ class NearEdit:
     def _count(self, trial: Trial, seen: Observation) -> None:
         """Add a trial's result to the tally, and keep its places for later trials."""
         tally = self.tally
-        tally.runs += trial.runs
-        tally.spent += trial.cost
-        tally.mattered += 0 if seen.difference is None else seen.mattered
+        tally.runs += 1
+        tally.mattered += seen.difference is not None
         tally.taken |= seen.taken
         if seen.taken and (rank := min(self._passes[probe] for probe in seen.taken)) < REMEMBERED:
             self._reaching.append((rank, trial))
@@ -396,7 +338,6 @@ class NearEdit:
         if seen.effect:
             tally.note_effect(seen.effect, seen.steps, trial)
         self._endings.note(trial, is_known_bug=seen.ends_in_known_bug)
-        self._affinities.note_involved(seen.involved)
         if seen.features:
             differences = [place.kind for place in seen.places if place.differs]
             self._affinities.note(seen.features, [*seen.taken, *differences])
@@ -407,5 +348,3 @@ class NearEdit:
             for place in seen.places:
                 corpus = self._differing if place.differs else self._others
                 corpus.add(origin, place)
-                if place.is_suspect:
-                    self._suspect.add(origin, place)

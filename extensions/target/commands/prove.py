@@ -36,7 +36,7 @@ from malachi_model.checker.support.verdicts import (
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
-from malachi_model.extensions.target.commands.reaching import NEAR_RUNS, look_for_harm
+from malachi_model.extensions.target.commands.reaching import EDITED_RUNS, look_for_harm
 from malachi_model.extensions.target.model.defects.catalogue import target_defect_named
 from malachi_model.extensions.target.prove import last_proof
 from malachi_model.extensions.target.prove.bounds.constants import untested_constants
@@ -212,14 +212,14 @@ def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
 
 
 def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int) -> list[Plain]:
-    """Return the result of the first run that does harm: with large sizes, or near the edit."""
+    """Return the result of the first run that does harm: with large sizes, or an ordinary one."""
     complain(f"the proof is undecided: trying {LARGE_RUNS}")
     found: list[Plain] = []
     proof_run.prove_in_parallel([LARGE_RUNS], asked, defect, 1, found.append, target_prover)
     if _is_refuted(found):
         return found
     if runs:
-        complain(f"trying edit-guided runs, for as long as {runs:,} random runs take")
+        complain(f"trying {runs:,} random runs")
     return look_for_harm(None, runs, jobs).as_results()
 
 
@@ -325,7 +325,7 @@ def print_lines(lines: Iterable[str]) -> None:
 
 def is_an_obligation(step: str) -> bool:
     """Whether a refuted result is about one step from any state, and not about a whole run."""
-    return step not in {LARGE_RUNS, NEAR_RUNS}
+    return step not in {LARGE_RUNS, EDITED_RUNS}
 
 
 def print_refutation(step: str, invariant: Any) -> None:  # noqa: ANN401 - JSON
@@ -335,7 +335,7 @@ def print_refutation(step: str, invariant: Any) -> None:  # noqa: ANN401 - JSON
         return
     shown = invariant["refuted"]
     print_wrapped(f"REFUTED by {shown['label']} [{invariant['clause']}]")
-    if step == NEAR_RUNS and shown["before"]:
+    if step == EDITED_RUNS and shown["before"]:
         for line in shown["before"]:  # a story, which begins with the harm
             say(line)
         return

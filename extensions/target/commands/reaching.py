@@ -30,7 +30,7 @@ from malachi_model.extensions.target.prove.bounds.large_runs import (
 from malachi_model.extensions.target.report.target_causes import cause_of
 from malachi_model.extensions.target.report.target_stories import counterexample_lines, story_lines
 
-NEAR_RUNS = "runs near the edit"
+EDITED_RUNS = "runs of the edit"
 TOO_NARROW = (
     "Either the harm is rare, or the change is safe and the invariant is too narrow for it."
 )
@@ -59,7 +59,7 @@ class Reached(NamedTuple):
 
     def as_results(self) -> list[Plain]:
         """Return what the runs add to an undecided proof. Only harm to records refutes it."""
-        what = "an edit-guided run"
+        what = "a run of the edited roles"
         if self.harmful is not None:
             player = self.harmful.player
             for violation in player.violations:
@@ -67,12 +67,16 @@ class Reached(NamedTuple):
                     run = simplified(self.harmful, violation.invariant)
                     harm = dict(run.player.violations)[violation.invariant]
                     story = story_lines(run, harm, cause_of(run))
-                    return [refuted_by_a_run(NEAR_RUNS, what, violation._replace(harm=harm), story)]
-            return [crashed_result(NEAR_RUNS, f"one does other harm: {player.violations[0].harm}")]
+                    return [
+                        refuted_by_a_run(EDITED_RUNS, what, violation._replace(harm=harm), story)
+                    ]
+            return [
+                crashed_result(EDITED_RUNS, f"one does other harm: {player.violations[0].harm}")
+            ]
         if self.false_guarantee is not None and " breaks this: " in self.false_guarantee:
             violation = Violation(each_message_keeps_its_guarantee.__name__, self.false_guarantee)
-            return [refuted_by_a_run(NEAR_RUNS, what, violation, ())]
-        return [] if self.remark is None else [crashed_result(NEAR_RUNS, self.remark)]
+            return [refuted_by_a_run(EDITED_RUNS, what, violation, ())]
+        return [] if self.remark is None else [crashed_result(EDITED_RUNS, self.remark)]
 
     def as_json(self) -> list[dict[str, object]]:
         """Return the value of the field `reached`."""
@@ -86,7 +90,7 @@ class Reached(NamedTuple):
 
 
 def look_for_harm(defect: str | None, most: int, workers: int) -> Reached:
-    """Play the run of a defect, or up to so many random runs, near the edit if there is one."""
+    """Play the run of a defect, or up to so many random runs, which an edit's watcher plays."""
     try:
         return _play(defect, most, workers) if most else Reached(0)
     except (ModelError, RuleError) as error:
@@ -104,8 +108,8 @@ def _play(defect: str | None, most: int, workers: int) -> Reached:
     watcher = TargetWatcher(edit, Roles())
     near = NearEdit(watcher, 0)
     tally = near.tally
-    while tally.spent < most and tally.failing is None and not REQUEST.is_made:
-        near.play_round(most - tally.spent, workers)
+    while tally.runs < most and tally.failing is None and not REQUEST.is_made:
+        near.play_round(most - tally.runs, workers)
     if tally.failing is not None:
         return Reached(tally.runs, watcher.shrink_trial(tally.failing))
     return Reached(tally.runs, false_guarantee=tally.false_guarantee)

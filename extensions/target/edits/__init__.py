@@ -1,1 +1,1 @@
-"""The edit-guided runs, which compare two versions of the roles."""
+"""The runs that compare two versions of the roles."""

@@ -15,10 +15,8 @@ later. A false guarantee is not yet harm, but it is the best hint of where harm 
 from collections import Counter
 from contextlib import suppress
 from dataclasses import fields, replace
-from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.edits.edit_reads import read_by
 from malachi_model.checker.model.edits.near_edit import Difference
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.extensions.target.edits.step_differences import (
@@ -59,8 +57,6 @@ class Compared(NamedTuple):
     """The probes that the step has passed."""
     differs: bool
     novel: tuple[MessageId, ...] = ()
-    is_suspect: bool = False
-    """Whether one of the novel messages breaks its guarantee."""
 
 
 class Versions:
@@ -74,12 +70,6 @@ class Versions:
         self.taken, self._is_all_probed = edit.taken, edit.is_all_probed
         self.probed = replace(roles, **affected)
         """The edited roles, which report the probes that they pass."""
-
-    def compare(self, node: Node, event: Event) -> Compared | None:
-        """Take a step on both versions of its role. Return None if the edit has no part in it."""
-        self.taken.clear()
-        current = result_of(self._current.step, node, event)
-        return self.compare_with_recorded(node, event, current) if self.may_differ() else None
 
     def may_differ(self) -> bool:
         """Return whether the last step may have run edited code.
@@ -125,19 +115,15 @@ class Versions:
 
 
 class ComparingPlayer(Player):
-    """Plays a run on the edited roles, and compares its steps from the one at `start` on."""
+    """Plays a run on the edited roles, and compares its steps."""
 
     counts_races = False
 
-    def __init__(self, layout: Layout, versions: Versions, roles: Roles, start: int = 0) -> None:
+    def __init__(self, layout: Layout, versions: Versions, roles: Roles) -> None:
         super().__init__(layout, roles)
         self.versions = versions
-        self.start: float = start
-        """The index of the first step to compare; infinite after `stop_comparing`."""
         self.compared: dict[int, Compared] = {}
         """The steps in which the edit had a part, by their indices."""
-        self.edited_before: list[int] = []
-        """The indices of the earlier steps in which the edit may have had a part."""
         self.false_guarantee: str | None = None
         """How the first message that violates its guarantee does so, in words."""
         self.checks_every_message = False
@@ -174,11 +160,7 @@ class ComparingPlayer(Player):
         self.taken_by_clients |= self.versions.taken
         return played
 
-    def stop_comparing(self) -> None:
-        """Play the rest of the run at the speed of an ordinary one."""
-        self.start, self._history = float("inf"), None
-
-    def _watch(self, played: Played) -> None:  # noqa: C901 - it runs at every step, so it avoids calls
+    def _watch(self, played: Played) -> None:
         """Compare the step that was just played with the recorded roles, and note the result."""
         if played.node is None:
             return
@@ -187,28 +169,16 @@ class ComparingPlayer(Player):
             self._follow_history(played)
         if step is None:
             return
-        # This step replays the beginning of an earlier run, in which it was compared already.
-        if index < self.start:
-            if versions.may_differ():
-                self.edited_before.append(index)
-            return
         # Roles without probes do not say whether edited code has run.
         if versions.may_differ() or self.network.roles is not versions.probed:
             current = Stepped(step.after, tuple(step.sends))
             if found := versions.compare_with_recorded(step.before, step.event, current):
                 self.compared[index] = self._with_messages(found, played)
-                self._take_aim(played.node, step.before, step.event)
         if self.checks_every_message and self.has_differed and self.false_guarantee is None:
             # An edit may also leave a wrong state, from which unedited code sends a false message.
             for sent in played.sent:
                 if self._is_false(sent):
                     break
-
-    def _take_aim(self, name: str, node: Node, event: Event) -> None:
-        """Aim the faults at what an edited step reads, if it is the first after a turn."""
-        if self.start > 0 and not self.aim:
-            again = partial(result_of, self.versions.probed.step, node, event)
-            self.aim = read_by(self.versions.edit, again) | {name}
 
     def _with_messages(self, found: Compared, played: Played) -> Compared:
         """Add a step's novel messages to its comparison, and check their guarantees."""
@@ -218,9 +188,10 @@ class ComparingPlayer(Player):
         recorded = () if found.recorded is None else found.recorded.sends
         novel = [sent for sent in played.sent if (sent.id.to, sent.message) not in recorded]
         self._checked.update(sent.id.kind for sent in novel)
-        to_check = (sent for sent in novel if self._checked[sent.id.kind] <= MOST_OF_A_KIND)
-        is_suspect = any(map(self._is_false, to_check))
-        return found._replace(novel=tuple(sent.id for sent in novel), is_suspect=is_suspect)
+        for sent in novel:
+            if self._checked[sent.id.kind] <= MOST_OF_A_KIND and self._is_false(sent):
+                break
+        return found._replace(novel=tuple(sent.id for sent in novel))
 
     def _follow_history(self, played: Played) -> None:
         """Add a step to the history variables against which guarantees are checked."""

@@ -3,7 +3,7 @@
 A role is a pure function, so both versions can get the same state and event (differential testing).
 For example, the recorded coordinator may send a `Fence` where the edited one sends a `RecordSeal`.
 `difference_of` puts that into words for the report. `kind_of_difference` leaves out the values, so
-that the edit-guided runs can group the steps that differ in the same way.
+that a report can group the steps that differ in the same way.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -15,7 +15,7 @@ from malachi_model.checker.support.differences import differences
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.extensions.target.model.playing.wording import NAMES, envelope_text, value_text
 from malachi_model.extensions.target.model.simulator.nodes import Node, Roles
-from malachi_model.reference.target.messages import Message, Sends
+from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
 
 MOST = 4
@@ -58,13 +58,6 @@ def kind_of_difference(before: Result, after: Result) -> Hashable:
         frozenset(type(message).__name__ for _, message in _own_sends(after, before)),
         tuple(name for name in names if getattr(before.node, name) != getattr(after.node, name)),
     )
-
-
-def differing_messages(before: Result, after: Result) -> list[Message]:
-    """Return the messages that only one of two results has, beginning with those of `after`."""
-    if before is None or after is None:
-        return []
-    return [message for _, message in (*_own_sends(after, before), *_own_sends(before, after))]
 
 
 def difference_of(step: str, node: Address, before: Result, after: Result) -> Difference:

@@ -16,11 +16,6 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.protocols.protocols import REPAIRED
 from malachi_model.checker.versions.recorded_rules import current_sources
 from malachi_model.checker.versions.rule_edits import RuleEdit
-from malachi_model.extensions.target.edits.compared_runs import ComparingPlayer, Versions
-from malachi_model.extensions.target.model.playing.stage import Stage, small_layout
-from malachi_model.extensions.target.model.random.mixes import HEALING, Dice, draw_mix
-from malachi_model.extensions.target.model.random.victims import Victims
-from malachi_model.extensions.target.model.simulator.nodes import Roles
 
 
 def test_places_whose_continuations_end_in_a_known_bug_get_fewer_trials_but_some():
@@ -32,7 +27,7 @@ def test_places_whose_continuations_end_in_a_known_bug_get_fewer_trials_but_some
         returns[trial.seed] += 1
         return Observation(False, set(), ends_in_known_bug=trial.seed == 0)
 
-    near = NearEdit(SimpleNamespace(watch=watch, arranged_runs=0, follow_ups=0, fresh_share=0), 0)
+    near = NearEdit(SimpleNamespace(watch=watch, arranged_runs=0, fresh_share=0), 0)
     for _ in range(100):
         near.play_round(2, workers=1)
 
@@ -47,10 +42,10 @@ def test_pauses_within_a_round_do_not_change_its_trials():
             played.append(trial)
             return Observation(False, set(), [Place("kind", trial.seed, at=1)])
 
-        watcher = SimpleNamespace(watch=watch, arranged_runs=0, follow_ups=0, fresh_share=0.3)
+        watcher = SimpleNamespace(watch=watch, arranged_runs=0, fresh_share=0.3)
         near = NearEdit(watcher, 0)
-        while near.tally.spent < 120:
-            near.play_round(120 - near.tally.spent, workers=1, pause_after=pause_after)
+        while near.tally.runs < 120:
+            near.play_round(120 - near.tally.runs, workers=1, pause_after=pause_after)
         return played
 
     assert trials(pause_after=7) == trials(pause_after=None)
@@ -58,33 +53,12 @@ def test_pauses_within_a_round_do_not_change_its_trials():
 
 @pytest.fixture(scope="module")
 def edit():
-    """An edit of the target's high-water mark, and of when Malachi sends a fence again."""
+    """An edit of when Malachi sends a fence again."""
     now = current_sources()
     before = {
-        "target/store.py": now["target/store.py"].replace(b"[segment.majority - 1]", b"[-1]"),
         "rolling.py": now["rolling.py"].replace(b"roll.fence_sent_at is None or", b"False and"),
     }
     return RuleEdit(now | before, now)
-
-
-@pytest.mark.slow
-def test_faults_of_the_target_prefer_what_the_edited_step_has_read(edit):
-    stage = Stage(small_layout(), Roles())
-    stage.produce("a")
-    versions = Versions(edit, Roles())
-    player = ComparingPlayer(small_layout(), versions, versions.probed, start=1)
-    for played in stage.player.played:
-        player.do(played.action)
-    (segment,) = player.truth.listed()
-    assert {segment.id, segment.primary.broker} <= player.aim
-
-    def hits(broker, aim):
-        player.aim = aim
-        victims = Victims(Dice(0), player, draw_mix(Dice(0), HEALING, small_layout()))
-        return sum(victims.broker() == broker for _ in range(300))
-
-    follower = segment.replicas[-1].broker
-    assert hits(follower, {follower}) > 1.5 * hits(follower, set()) > 0
 
 
 @pytest.mark.slow

@@ -34,8 +34,6 @@ class Player:
         self.truth = self.checker.truth
         self.races = Races(self.network, self.truth)
         self.losses = self.checker.losses
-        self.aim: frozenset[object] = frozenset()
-        """The nodes, segments and ranges that random faults prefer, since an edit has read them."""
         self.played: list[Played] = []
         self.script: list[Action | Serve] = []
         """What plays this run again: each begun action, and each liveness phase as one line."""

@@ -10,15 +10,14 @@ An *episode* is a request, some ticks or a fault, together with the messages tha
 3. The last faults hit, and the `LivenessPhase` checks that the cluster recovers.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import nullcontext
-from functools import partial
 
 from malachi_model.extensions.target.model.playing.liveness import LivenessPhase, Serve
 from malachi_model.extensions.target.model.playing.player import Player
 from malachi_model.extensions.target.model.random.episodes import Episodes
 from malachi_model.extensions.target.model.random.mixes import Dice, Mix, with_later_options
-from malachi_model.extensions.target.model.simulator.actions import Action, Drop, Stop
+from malachi_model.extensions.target.model.simulator.actions import Drop, Stop
 
 # The rates and counts of this module. Each has its reason beside it, but the exact values are not
 # derived from anything. `bench/detection/target_defects.py` shows what a change does to the bugs
@@ -28,7 +27,6 @@ from malachi_model.extensions.target.model.simulator.actions import Action, Drop
 EARLY_PARTITION = 0.4  # an empty cluster has races of its own, such as for its first segment
 CALM_OPENING = 0.5  # with held messages, the opening requests often get stuck
 LOSSES_IN_TURN = 0.15  # added again for each spare broker, since healing then has more to do
-OUTAGE_AT_GIVEN_NODE = 0.12  # rare, because a long outage costs many steps
 OPENINGS = (
     0,
     1,
@@ -40,7 +38,6 @@ FEWEST_REPLICAS_FOR_A_LOSS = 3  # with fewer, a majority needs every copy
 # The middle of a run.
 RUN_STEPS = (250, 720)  # the least and the most; a longer run reaches further, but costs more
 LEAST_RANDOM_STEPS = 100  # even after a long beginning
-STEPS_AFTER_GIVEN_ONES = (30, 100, 250)  # later steps may repair an edit's harm, or expose it
 WEIGHT_FACTORS = (0.3, 1, 1, 3)  # so one episode may be ten times as favoured as another
 RESTART_STOPPED = 0.3  # after each episode, so a node stays down for about three of them
 
@@ -62,7 +59,6 @@ MOST_LAST_LOSSES = 3  # the liveness phase has to heal them all
 LOSS_RATES_OF_HELD = (0.5, 1)  # if all held messages arrived, no retry would be needed
 STOP_SPARE_NODE = 0.8  # one frontend and one coordinator have to be enough
 LASTING_CUT = 0.2  # in the liveness phase; it takes several timeouts, so it is expensive
-LASTING_CUT_AFTER_GIVEN_STEPS = 0.5  # those runs are short, and can afford it more often
 LIMITED_LINKS = 0.1  # in the liveness phase
 LIMITED_LINKS_AFTER_SPLITS = 0.8  # reading through a parent range takes the most messages
 
@@ -70,7 +66,7 @@ Episode = Callable[[Episodes], None]
 
 
 class EpisodeRun:
-    """Draws the episodes of one run, and plays them. The run may have begun in another way."""
+    """Draws the episodes of one run, and plays them."""
 
     def __init__(self, dice: Dice, player: Player, mix: Mix) -> None:
         self.dice = dice
@@ -101,36 +97,6 @@ class EpisodeRun:
         steps_left = dice.randint(*RUN_STEPS) - len(self.player.script)
         self._play_episodes(max(LEAST_RANDOM_STEPS, steps_left))
         self._end_faults()
-
-    def go_on(self, actions: Iterable[Action]) -> None:
-        """Play the given beginning of a run, and draw the rest.
-
-        The caller wants to know what the last given step can lead to, so the first episodes aim at
-        the node that took that step.
-        """
-        dice, episodes = self.dice, self.episodes
-        self.traffic.take_over(actions)
-        node = self.player.played[-1].node if self.player.played else None
-        if node is not None and dice.chance(OUTAGE_AT_GIVEN_NODE):
-            episodes.outage_around(node)
-        self.traffic.flow()
-        if node is not None:
-            aimed = (episodes.fault, episodes.partition, episodes.release, episodes.repeat)
-            for episode in dice.sample(aimed, dice.randint(0, 2)):
-                episode(node)
-        # These episodes let clients meet the state that the given steps have left.
-        sequels = (
-            episodes.probe,
-            episodes.ask,
-            episodes.overtake,
-            episodes.repeat_each_kind,
-            partial(episodes.ask_around_a_write, pairs=4),
-            episodes.ask_and_open_new_segments,
-        )
-        for _ in range(dice.randint(0, 3)):
-            dice.choice(sequels)()
-        self._play_episodes(dice.choice(STEPS_AFTER_GIVEN_ONES))
-        self._end_faults(lasting_cuts=LASTING_CUT_AFTER_GIVEN_STEPS)
 
     def _draw_weights(self) -> dict[Episode, float]:
         """Draw how often this run has each kind of episode.
@@ -179,11 +145,8 @@ class EpisodeRun:
             if self.dice.chance(RESTART_STOPPED):
                 self.episodes.restart_all()
 
-    def _end_faults(self, lasting_cuts: float = LASTING_CUT) -> None:
-        """Play the last requests and faults, and then run the liveness phase.
-
-        `lasting_cuts` is the probability that a primary stays cut off during that phase.
-        """
+    def _end_faults(self) -> None:
+        """Play the last requests and faults, and then run the liveness phase."""
         dice = self.dice
         self.episodes.restart_all()
         self.traffic.capacity = None
@@ -195,7 +158,7 @@ class EpisodeRun:
         if dice.chance(LAST_ROLL):
             self.episodes.roll()
         self._inject_last_faults()
-        self._check_liveness(lasting_cuts)
+        self._check_liveness()
 
     def _inject_last_faults(self) -> None:
         """Lose some copies and held messages, and stop a spare coordinator and a spare frontend."""
@@ -215,7 +178,7 @@ class EpisodeRun:
             if has_spare and dice.chance(STOP_SPARE_NODE):
                 self.traffic.do(Stop(dice.choice(nodes)))
 
-    def _check_liveness(self, lasting_cuts: float) -> None:
+    def _check_liveness(self) -> None:
         """Draw the options of the liveness phase, and play it."""
         dice, mix = self.dice, self.mix
         limited_links = LIMITED_LINKS_AFTER_SPLITS if "reshape" in mix.kinds else LIMITED_LINKS
@@ -223,7 +186,7 @@ class EpisodeRun:
             dice.getrandbits(32),
             mix.names,
             mix.kinds,
-            cuts_off_a_primary=dice.chance(lasting_cuts),
+            cuts_off_a_primary=dice.chance(LASTING_CUT),
             limits_links=dice.chance(limited_links),
             demands_causes=False,
         )

@@ -15,7 +15,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TypeVar
 
-from malachi_model.checker.search.swarm import Preferences
 from malachi_model.extensions.target.model.playing.player import Player
 from malachi_model.extensions.target.model.playing.rounds import ROUND_MS
 from malachi_model.extensions.target.model.random.mixes import Dice
@@ -87,20 +86,17 @@ EXTENTS = ((), ("sender", "to"), ("sender", "to", "number"))
 class ReactiveFaults:
     """Delivers, holds back and loses the messages of one run, and injects its faults."""
 
-    def __init__(self, dice: Dice, player: Player, preferences: Preferences = ()) -> None:
+    def __init__(self, dice: Dice, player: Player) -> None:
         self.dice = dice
         self.player = player
         self.network = player.network
         self.holds: dict[str, Hold] = {}
-        self.held_kinds: set[str] = set()
         """The kinds of all messages that were held back so far."""
-        self._factors = dict(preferences)
         self._watches = dice.one_of(WATCHED_KINDS)
         self._overtaking = dice.one_of(OVERTAKING)
         self._ranks: dict[str, float] = {}
         """A random rank for each kind of message that was sent. The highest ones are watched."""
         self._watched: list[str] = []
-        self._trapped: str | None = None
         self._ready: list[MessageId] = []
         self._for_paused_nodes: list[MessageId] = []
         self._lasting: dict[tuple[str, Address], int] = {}
@@ -149,10 +145,6 @@ class ReactiveFaults:
         yield
         self._ready += self.dice.sample(waiting, len(waiting))
 
-    def trap(self, kind: str) -> None:
-        """Hold back all messages of a kind until this move ends."""
-        self._trapped = kind
-
     def _hold_for(self, sent: Envelope) -> Hold | None:
         """Return the hold that takes a new message, which may begin with it, or else None."""
         dice, kind = self.dice, sent.id.kind
@@ -160,18 +152,15 @@ class ReactiveFaults:
             return None  # A client takes no step, so a late reply changes nothing.
         if kind not in self._ranks:
             # Weighted reservoir sampling, so that a run watches only kinds that it really sends.
-            weight = self._factors.get(kind, 1) * (ROUTINE_WEIGHT if kind in ROUTINE else 1)
+            weight = ROUTINE_WEIGHT if kind in ROUTINE else 1
             self._ranks[kind] = dice.random() ** (1 / weight)
             by_rank = sorted(self._ranks, key=self._ranks.__getitem__, reverse=True)
             self._watched = by_rank[: self._watches]
         if kind in self.holds:
             return self.holds[kind] if self.holds[kind].covers(sent.id) else None
-        if kind == self._trapped:
-            self.holds[kind] = Hold([], self._named_in(sent), self._move, alike_in=())
-        elif kind in self._watched and self._move > 0 and dice.chance(HOLD):
+        if kind in self._watched and self._move > 0 and dice.chance(HOLD):
             until = self._move + dice.one_of(HOLD_MOVES)
             self.holds[kind] = Hold([], self._named_in(sent), until, dice.one_of(EXTENTS))
-            self.held_kinds.add(kind)
         return self.holds.get(kind)
 
     def _named_in(self, sent: Envelope) -> set[Address | SegmentId]:
@@ -195,7 +184,6 @@ class ReactiveFaults:
         self.flow()
 
     def _end(self, move: float) -> None:
-        self._trapped = None
         for (condition, node), until in list(self._lasting.items()):
             if until <= move:
                 del self._lasting[condition, node]

@@ -30,12 +30,11 @@ from malachi_model.extensions.target.model.random.random_runs import Run, play_s
 from malachi_model.extensions.target.model.random.reactive_faults import ReactiveFaults
 from malachi_model.extensions.target.model.random.swarm_table import (
     AGED,
-    FAULTS,
     Swarm,
     begins_aged,
     draw_swarm,
 )
-from malachi_model.extensions.target.model.simulator.actions import Ask, Restart
+from malachi_model.extensions.target.model.simulator.actions import Ask
 from malachi_model.extensions.target.model.simulator.nodes import Roles
 from malachi_model.reference.target.messages import (
     CheckHealth,
@@ -76,13 +75,6 @@ READ_BEFORE_RECOVERY = 0.25  # it shows a passing harm, but may also help a stuc
 VARIED_ORDER = 0.5  # otherwise the liveness phase draws each message afresh
 PAGE_SIZES = (2, 100, 100)  # in the final reads
 
-# A race that an edit-guided run repeats.
-RACE_STEPS = 700  # enough for about six races
-NOTICE = 0.7  # for each node, that it ticks between the first change and the request
-CHANGE_DURING_A_RACE = 0.5  # otherwise only the recovery from the first change goes on
-CHANGE_BY_FAULT = 0.7
-RACE_TICKS = (0, 1, 1, 2, 2, 3)  # each takes a failover or a move one stage further
-
 
 def play_sampled_seed(seed: int, roles: Roles = Roles()) -> Run:
     """Play the run that `check` and `simulate` have for a seed: a swarm run or a mixed one."""
@@ -111,19 +103,13 @@ class SwarmRun:
         self.layout = player.network.layout
         self.names = tuple(topic.name for topic in self.layout.topics) or NAMES[:1]
         self.workload = Workload(dice, self.truth, self.names, swarm.requests)
-        self.faults = ReactiveFaults(dice, player, swarm.preferences)
+        self.faults = ReactiveFaults(dice, player)
         self._is_wide = "wide_writes" in swarm.varied
         self._weights: dict[str, float] = {
             "produce": dice.one_of(PRODUCE_WEIGHTS),
             "tick": dice.one_of(TICK_WEIGHTS),
             **{kind: dice.one_of(WEIGHTS) for kind in (*swarm.requests, *swarm.faults)},
         }
-
-    @property
-    def kinds(self) -> tuple[str, ...]:
-        """The names of the run's requests, faults, varied settings and held messages."""
-        swarm = self.swarm
-        return (*swarm.requests, *swarm.faults, *swarm.varied, *sorted(self.faults.held_kinds))
 
     def play(self) -> None:
         """Play the run. Raises ViolationError at its first violation."""
@@ -137,43 +123,6 @@ class SwarmRun:
                 self.faults.flow()
             self._play_moves(MOST_STEPS)
         self._finish()
-
-    def repeat_race(self, operation: Operation | None, message: str) -> None:
-        """Go on with a run that has begun, and repeat an operation while some message is late.
-
-        Each time, the cluster changes both before the request and while this kind of
-        `message` is held. Random moves seldom line up all of that. Raises ViolationError.
-        """
-        dice, faults, network = self.dice, self.faults, self.player.network
-        last_step = len(self.player.script) + RACE_STEPS
-        for node in sorted(network.stopped):
-            faults.do(Restart(node))
-        while len(self.player.script) < last_step:
-            faults.end_all()
-            self._request("produce")
-            faults.flow()
-            self._change()
-            faults.fire([node for node in network.nodes if dice.chance(NOTICE)])
-            faults.trap(message)
-            if operation is not None:
-                self._send(self._next_request(), operation)
-                faults.flow()
-            if dice.chance(CHANGE_DURING_A_RACE):
-                self._change()
-            nodes = dice.one_of((tuple(network.nodes), self.layout.coordinators))
-            for _ in range(dice.one_of(RACE_TICKS)):
-                faults.fire(nodes)
-        self._finish()
-
-    def _change(self) -> None:
-        """Inject any fault of the table, or send one of the run's kinds of requests."""
-        if self.dice.chance(CHANGE_BY_FAULT):
-            self.faults.inject(
-                draw_weighted(self.dice, {kind.name: kind.weight for kind in FAULTS})
-            )
-        else:
-            self._request(self.dice.one_of(("produce", "roll", *self.swarm.requests)))
-        self.faults.flow()
 
     def _finish(self) -> None:
         self.faults.end_all()

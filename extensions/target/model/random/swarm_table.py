@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.search.swarm import (
     Kind,
-    Preferences,
     Setting,
     draw_kinds,
     draw_settings,
@@ -131,21 +130,20 @@ class Swarm(NamedTuple):
     varied: tuple[str, ...]
     """The settings that do not have their plain values."""
     layout: Layout
-    preferences: Preferences
 
 
-def begins_aged(seed: int, preferences: Preferences = ()) -> bool:
+def begins_aged(seed: int) -> bool:
     """Draw whether the swarm run of a seed begins in an aged cluster."""
-    return bool(draw_settings(Dice(f"age {seed}"), [AGED], (), preferences)[AGED.name])
+    return bool(draw_settings(Dice(f"age {seed}"), [AGED], ())[AGED.name])
 
 
-def draw_swarm(dice: Dice, preferences: Preferences = (), *, is_aged: bool = False) -> Swarm:
+def draw_swarm(dice: Dice, *, is_aged: bool = False) -> Swarm:
     """Draw a few kinds of requests and faults, and a cluster that has what they need."""
     names = (
-        *draw_kinds(dice, REQUESTS, dice.one_of(KINDS_OF_REQUESTS), preferences),
-        *draw_kinds(dice, FAULTS, dice.one_of(KINDS_OF_FAULTS), preferences),
+        *draw_kinds(dice, REQUESTS, dice.one_of(KINDS_OF_REQUESTS)),
+        *draw_kinds(dice, FAULTS, dice.one_of(KINDS_OF_FAULTS)),
     )
-    values = draw_settings(dice, SETTINGS, names, preferences)
+    values = draw_settings(dice, SETTINGS, names)
     values[AGED.name] = is_aged
     varied = varied_settings((*SETTINGS, AGED), values)
     if is_aged:
@@ -155,7 +153,6 @@ def draw_swarm(dice: Dice, preferences: Preferences = (), *, is_aged: bool = Fal
         faults=tuple(kind.name for kind in FAULTS if kind.name in names),
         varied=varied,
         layout=_draw_layout(dice, values),
-        preferences=preferences,
     )
 
 

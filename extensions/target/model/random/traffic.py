@@ -122,23 +122,6 @@ class Traffic:
             getattr(before, name) is not getattr(after, name) for name in after.DURABLE
         )
 
-    def take_over(self, actions: Iterable[Action]) -> None:
-        """Play the given beginning of a run, and then choose which messages in flight are held.
-
-        The messages of the last step are held less often than older ones, so that its effects
-        unfold.
-        """
-        for action in actions:
-            self.do(action)
-        fresh = {envelope.id for played in self.player.played[-1:] for envelope in played.sent}
-        older_rate = self.dice.choice(OLDER_HELD_AT_TAKE_OVER)
-        fresh_rate = self.dice.choice(NEWEST_HELD_AT_TAKE_OVER)
-        self._moving, self.held = [], []
-        for message_id in self.network.in_flight:
-            is_held = self.dice.chance(fresh_rate if message_id in fresh else older_rate)
-            (self.held if is_held else self._moving).append(message_id)
-        self.draw_anew()
-
     def flow(self, most: int = LONGEST_FLOW) -> None:
         """Deliver up to `most` messages that are not held, in a random order.
 

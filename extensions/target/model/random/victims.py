@@ -15,7 +15,6 @@ NEW_VICTIM = 0.7  # otherwise the last broker is hit again, perhaps while it is 
 ANY_BROKER = 0.2  # otherwise a replica of some segment, since only replicas have records to lose
 NEWEST_SEGMENT = 0.6  # the last listed segment is often the active one, where the races are
 NEWEST_COPY = 0.5  # likewise; damage to an older copy tests healing
-AT_THE_AIM = 0.5  # after an edit; its harm may also need a fault at what it has failed to read
 
 
 class Victims:
@@ -37,27 +36,10 @@ class Victims:
     def _new_broker(self) -> Broker:
         """Draw a broker, mostly from the replicas of a recent segment, above all its primary."""
         segments = list(self.player.truth.listed())
-        if (aim := self.player.aim) and self.dice.chance(AT_THE_AIM):
-            aimed = [broker for broker in self.network.layout.brokers if broker in aim]
-            for segment in segments:
-                if self._is_aimed_at(segment.id):
-                    aimed += (disk.broker for disk in segment.replicas)
-            if aimed:
-                return self.dice.choice(aimed)
         if not segments or self.dice.chance(ANY_BROKER):
             return self.dice.choice(self.network.layout.brokers)
         segment = segments[-1] if self.dice.chance(NEWEST_SEGMENT) else self.dice.choice(segments)
         return self.dice.choice((segment.primary, *segment.replicas)).broker
-
-    def _is_aimed_at(self, segment_id: SegmentId) -> bool:
-        """Return whether edited code has read a segment, or its range."""
-        return not self.player.aim.isdisjoint((segment_id, segment_id.range_id))
-
-    def unlisted(self) -> list[Broker]:
-        """Return the brokers whose present disks are in no segment's replica set."""
-        truth = self.player.truth
-        listed = {disk for segment in truth.listed() for disk in segment.replicas}
-        return [broker for broker, store in truth.stores.items() if store.disk not in listed]
 
     def lost_disk(self, broker: Broker) -> LoseDisk | None:
         """Return the loss of a broker's disk, if the run may have it."""
@@ -74,8 +56,6 @@ class Victims:
         copies = sorted(self.network.store_of(broker).copies)
         if not copies or broker in self.network.stopped:
             return None
-        if (aimed := [*filter(self._is_aimed_at, copies)]) and self.dice.chance(AT_THE_AIM):
-            copies = aimed
         segment_id = copies[-1] if self.dice.chance(NEWEST_COPY) else self.dice.choice(copies)
         return DamageCopy(broker, segment_id) if self._may_lose(broker, segment_id) else None
 
@@ -84,9 +64,6 @@ class Victims:
         if self.mix.is_reckless:
             return True
         layout, losses = self.network.layout, self.player.losses
-        if self.mix.loses_unlisted_disks and broker in self.unlisted():
-            # Such a disk may still be in a proposed segment, or have the last complete copy.
-            return losses.allows(broker, segment_id)
         if layout.settings.replicas <= losses.majority:
             return False  # With one or two replicas, a majority needs them all.
         if self.mix.trusts_health:

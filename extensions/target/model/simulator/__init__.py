@@ -18,7 +18,6 @@ To add a kind of fault:
    `conform run --role` are named after its seeds.
 4. Offer it in the explorer, in `extensions.target.explorer.target_walk`. A test requires that.
 5. Offer it where else it is wanted, since each of these places builds its own faults: scopes in
-   `scopes.scope_lines`, the Python library in `extensions.target.library.cluster`, and edit-guided
-   runs in `extensions.target.edits.target_watcher`.
+   `scopes.scope_lines`, and the Python library in `extensions.target.library.cluster`.
 6. Add it to the table of steps in `extensions/target/docs/target-json.md`, and run `make record`.
 """

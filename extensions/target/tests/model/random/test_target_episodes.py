@@ -11,10 +11,8 @@ from typing import Literal
 import pytest
 
 from extensions.target.tests.support.target_stage import Stage
-from malachi_model.extensions.target.edits import guided_runs
-from malachi_model.extensions.target.model.playing.player import Player
-from malachi_model.extensions.target.model.random.mixes import FOCUSES, Dice, draw_mix
-from malachi_model.extensions.target.model.random.random_runs import play_script, play_seed, shrink
+from malachi_model.extensions.target.model.playing.player import ViolationError
+from malachi_model.extensions.target.model.random.random_runs import play_script, shrink
 from malachi_model.extensions.target.model.simulator.actions import Deliver, MessageId
 from malachi_model.extensions.target.model.simulator.new_settings import (
     new_settings,
@@ -23,17 +21,6 @@ from malachi_model.extensions.target.model.simulator.new_settings import (
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.values import Disk, Settings
 from testbed.defects.target_edits import edited
-
-
-def go_on(layout, actions, seed):
-    """Replay the actions, and continue the run at random."""
-    dice = Dice(seed)
-    mix = draw_mix(dice, dice.choice(FOCUSES), layout)
-    return guided_runs.go_on(Player(layout), actions, dice, mix)
-
-
-def actions_of(run):
-    return [played.action for played in run.player.played]
 
 
 def test_only_a_message_that_was_sent_can_arrive_once_more():
@@ -50,23 +37,6 @@ def test_only_a_message_that_was_sent_can_arrive_once_more():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
-def test_a_run_goes_on_from_any_step_and_plays_again(seed):
-    """One to four quarters of a run get a new random end, which depends only on its seed."""
-    first = play_seed(seed)
-    layout, actions = first.player.network.layout, actions_of(first)
-    beginning = actions[: len(actions) * (seed + 1) // 4]
-
-    run = go_on(layout, beginning, seed)
-
-    assert not run.broken
-    assert actions_of(run)[: len(beginning)] == beginning
-    assert actions_of(play_script(layout, run.script)) == actions_of(run)
-    assert go_on(layout, beginning, seed).script == run.script
-    assert go_on(layout, beginning, seed + 1).script != run.script
-
-
-@pytest.mark.slow
 def test_a_run_that_needs_an_old_duplicate_is_shrunk():
     """The edited store forgets which requests it has stored, so a duplicate `Append` is stored
     twice.
@@ -78,9 +48,11 @@ def test_a_run_that_needs_an_old_duplicate_is_shrunk():
         stage.produce(value)
     again = Deliver(MessageId("f1", stage.brokers()[0], "Append", 3), is_old=True)
     with edited("values", "if request not in self.requests:", "if True:"):
-        script = [*stage.script, again]
-        runs = (go_on(stage.network.layout, script, seed) for seed in range(20))
-        short = shrink(next(run for run in runs if run.broken))
+        with pytest.raises(ViolationError):  # noqa: PT012 - it shows once the segment is sealed
+            stage.do(again)
+            stage.roll()
+        script = stage.script
+        short = shrink(play_script(stage.network.layout, script))
 
     assert short.broken
     assert len(short.script) < len(script)

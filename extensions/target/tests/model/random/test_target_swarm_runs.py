@@ -21,7 +21,6 @@ from malachi_model.extensions.target.model.random.swarm_table import (
     FAULTS,
     REQUESTS,
     SETTINGS,
-    begins_aged,
     draw_swarm,
 )
 from malachi_model.extensions.target.model.simulator.actions import Action, Ask, Drop, LoseDisk
@@ -46,9 +45,9 @@ def cluster(brokers=3, **settings):
     return Layout(Settings(disks, **settings), ("f1", "f2"), topics=(OldTopic("t"),))
 
 
-def after_two_produces(layout, preferences=()):
+def after_two_produces(layout):
     """A fault injector whose cluster has been sent two produces."""
-    faults = ReactiveFaults(mixes.Dice(0), Player(layout), preferences)
+    faults = ReactiveFaults(mixes.Dice(0), Player(layout))
     for value in (b"a", b"b"):
         produce = messages.Produce("t", (Record(None, value),))
         faults.do(Ask(faults.player.next_request("p1"), "f1", produce))
@@ -66,7 +65,10 @@ def holding_an_append(monkeypatch):
     monkeypatch.setattr(reactive_faults, "HOLD", 1)
     monkeypatch.setattr(reactive_faults, "HOLD_MOVES", (1,))
     monkeypatch.setattr(reactive_faults, "AIMED", 1)
-    faults = after_two_produces(cluster(brokers=6), (("Append", 1e6),))
+    others = {kind.__name__ for kind in get_args(messages.Message)} - {"Append"}
+    monkeypatch.setattr(reactive_faults, "ROUTINE", others)
+    monkeypatch.setattr(reactive_faults, "ROUTINE_WEIGHT", 1e-6)
+    faults = after_two_produces(cluster(brokers=6))
     assert faults.holds.keys() == {"Append"}
     return faults
 
@@ -169,11 +171,10 @@ def test_most_aged_clusters_have_each_sign_of_a_past():
 
 
 @pytest.mark.slow
-def test_a_few_runs_begin_aged_and_more_if_that_leads_to_an_edit(runs):
+def test_a_few_runs_begin_aged(runs):
     aged = sum(run.player.has_asked("q0") for run in runs)
-    preferring = sum(begins_aged(seed, (("aged", 16),)) for seed in range(len(runs)))
 
-    assert 0 < aged < len(runs) / 2 < preferring
+    assert 0 < aged < len(runs) / 2
 
 
 def test_a_campaign_plays_swarm_runs():
