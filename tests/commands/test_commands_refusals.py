@@ -47,8 +47,10 @@ CASE = Path(suites.__file__).parent / "core-a-keyspace-has-1-to-32-bits.toml"
     ],
 )
 def test_a_long_name_is_not_repeated_whole(
-    capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...]
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, arguments: tuple[str, ...]
 ) -> None:
+    monkeypatch.setattr("malachi_model.extensions.tools.commands.mutants.mutants_of", lambda _: ())
+
     assert run(arguments) == Exit.USAGE
     told = capsys.readouterr().err
     assert told.count("\n") == 1
