@@ -78,9 +78,7 @@ def called_in(protocol, task):
     return compare(protocol, task, *ALL_RULES)
 
 
-@pytest.mark.long_except(
-    "record_seal-repaired", "recovered_end-documented", "command-documented", "read_consume-today"
-)
+@pytest.mark.long_except("recovered_end-documented", "read_consume-today", "record_seal-repaired")
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("rule", sorted(ALL_RULES))

@@ -96,6 +96,9 @@ def few_budgets(monkeypatch):
     monkeypatch.setattr(walks, "USUAL", (20, 0))
 
 
+@pytest.mark.long_except(
+    "auto-holds", "auto-broken", "auto-replaced", "plain-holds", "plain-broken"
+)
 @pytest.mark.parametrize(
     ("source", "budget"),
     [(ELECTION, {"campaign": 1}), (ELECTION, {"campaign": 2}), (NUMBERED_FENCES, {"roll": 2})],

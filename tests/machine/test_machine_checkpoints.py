@@ -138,6 +138,7 @@ def test_a_checkpoint_is_refused_if_any_of_its_files_is_damaged(tmp_path):
     assert resume(machine, tmp_path).verdict == "holds"
 
 
+@pytest.mark.long_except("reduced-holds", "exact-broken")
 @pytest.mark.parametrize(
     ("budget", "verdict"),
     [({"produce": 1, "restart": 1, "lose": 1}, "holds"), ({"produce": 2, "roll": 1}, "broken")],

@@ -208,6 +208,7 @@ def generated(request):
     return model, plain_graph(request.param), Random(request.param)
 
 
+@pytest.mark.long_except(every=2)
 def test_generated_liveness_has_the_verdicts_of_a_plain_search_for_fair_cycles(generated):
     model, graph, dice = generated
     pairs = [[drawn_condition(dice, f"{it}{number}") for it in "pq"] for number in range(30)]

@@ -240,6 +240,7 @@ def test_a_step_shows_an_argument_that_is_a_tuple(copy):
     assert steps_in(done.stdout) == ["cut_off(side=(b1, b2))"]
 
 
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(
     ("old", "new", "code"),
     [

@@ -194,6 +194,7 @@ def test_the_machine_shows_most_known_bugs():
     assert {*BUGS} - {*SHOWN} == {"stale-head", "refused-cursor", "expired-fence", *outside}
 
 
+@pytest.mark.long_except("blank-primary", "low-horizon", "mute-ancestor", "thin-tail")
 @pytest.mark.parametrize("bug", sorted(SHOWN))
 def test_the_budget_of_a_bug_shows_it_and_the_report_names_it_by_its_fix(check, bug):
     code, out, _ = check(SHOWN[bug])

@@ -33,12 +33,14 @@ PAGES.append(ROOT / "spec/machine.md")
 PAGES += sorted([*ROOT.glob("extensions/*/README.md"), *ROOT.glob("extensions/*/docs/*.md")])
 LONG_PAGES = (
     "guides/change-a-rule",
+    "guides/all-sizes",
+    "guides/ask-the-machine",
     "docs/test-a-broker",
     "docs/try-a-design-change",
     "docs/roles",
     "docs/target-scopes",
 )
-"""These check several edits or run the target, which takes too long for CI."""
+"""These have many searches or run the target, which takes too long for CI."""
 SOURCES = ("spec", "reference", "checker", "extensions", "src")
 FOLDERS = (*SOURCES, "tests", "bench", "testbed", "docs", "diagrams", ".ci")
 

@@ -57,6 +57,7 @@ def test_the_core_knows_the_name_of_each_scope_without_loading_it():
     assert [name for name in settings_by_name() if not is_archived(name)] == []
 
 
+@pytest.mark.long_except("scopes", "findings", "check client-roll")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "line", ["scopes", "findings", "findings refused-command", "check client-roll"]

@@ -37,6 +37,7 @@ from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY, protocol_of_release
+from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.reference.releases import OLDEST
@@ -234,6 +235,8 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
         selected_scopes, "SCOPES", [scope_named("open-expired:acts=2,callers=today")]
     )
     monkeypatch.setattr(Sample, "play", lambda it: Tally(runs=len(it.seeds), bugs=in_runs))
+    losing = [it for it in TODAY.expected_searches() if it.bug == "blank-primary"]
+    monkeypatch.setattr(expectations, "expected_records", lambda: losing)
     monkeypatch.setitem(RUNS, Level.QUICK, 1)
 
     assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
@@ -421,10 +424,16 @@ def test_a_late_failover_undoes_no_move_although_its_commands_are_sent_apart():
 
 
 @pytest.mark.slow
-def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path):
-    copy = Checkout(tmp_path)
+@pytest.mark.long_except("no-append")
+@pytest.mark.parametrize("mistake", ["no-append", "foreign-append"])
+def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path, mistake):
+    copy, name = Checkout(tmp_path), "reference/today.py"
+    if mistake == "no-append":
+        edit = copy.edited(name, copy.with_first_line(name, "takes_append", "return False"))
+    else:
+        edit = patched(copy, ROOT / f"tests/data/todays_mistakes/{mistake}.patch")
 
-    with patched(copy, ROOT / "tests/data/todays_mistakes/foreign-append.patch"):
+    with edit:
         done = copy.run("check", "-x", "--protocol", "today", "--format", "json")
 
     assert (done.returncode, json.loads(done.stdout)["edit"]["outcome"]) == (Exit.BROKEN, "broken")

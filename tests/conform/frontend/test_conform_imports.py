@@ -27,6 +27,7 @@ MODELS = (
 WITHOUT_STEPS = {f"{MODELS[3]}name_parts"}
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("options", ["--junit=junit.xml -v", "--protocol=today", "--repaired"])
 def test_a_passing_run_loads_no_small_model(options, tmp_path):

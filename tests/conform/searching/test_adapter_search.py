@@ -63,6 +63,7 @@ def test_a_frontend_keeps_the_racks_that_it_was_told_over_a_restart():
     assert (found.verdict, found.states) == ("holds", check(budget).states), str(found)
 
 
+@pytest.mark.long_except("quirks0", "quirks2")
 @pytest.mark.parametrize("quirks", [(), ("no-fork",), ("opaque",), ("L1",), ("own-hash",)])
 def test_our_frontend_has_the_states_of_the_reference(quirks):
     configure(*quirks)

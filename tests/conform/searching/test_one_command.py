@@ -212,7 +212,7 @@ def plain_search(model, most_states):
     return search(model, max_states=most_states, options=Options(workers=1))
 
 
-@pytest.mark.long_except(every=4)
+@pytest.mark.long_except("refusal-horizon")
 @pytest.mark.parametrize(
     "bug",
     [

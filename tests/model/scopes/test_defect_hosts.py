@@ -16,6 +16,7 @@ def test_a_defect_has_either_a_host_or_a_reason():
     assert unhosted == DEFECTS_BY_NAME.keys() - HOSTS.keys()
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow_except(every=20)
 @pytest.mark.parametrize("name", HOSTS)
 def test_a_defect_is_caught_in_its_host(name):

@@ -155,14 +155,22 @@ SEEDED = {
     ),
 }
 """Each is harmful unless it holds. So an undecided one would be a wrong pass without its guard."""
+FURTHER_HARMLESS = ("harmless-division", "harmless-loop")
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(it, marks=pytest.mark.long) for it in (1, 2))])
-@pytest.mark.parametrize("name", SEEDED)
-def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(check, name, seed):
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(it, marks=pytest.mark.long) if it in FURTHER_HARMLESS else it for it in SEEDED],
+)
+def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(
+    check, monkeypatch, name, seed
+):
     template, expected = SEEDED[name]
     n = Random(f"{name} {seed}").randrange(30, 50)
     code = template.format(n=n)
+    if expected == UNDECIDED and seed == 0:  # further cases only take time
+        monkeypatch.setattr(symbolic, "CASES_AFTER_A_DOUBT", 2)
 
     def concrete(batch, start):
         return searched(check, f"{ONE},batch={batch},start={start}", code, symbolic="")[0]
@@ -184,6 +192,7 @@ def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(che
         assert any(concrete(*it) == BROKEN for it in around)
 
 
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(
     ("budget", "batch", "start"),
     [
@@ -362,6 +371,7 @@ def test_a_plain_check_finds_a_limit_that_no_walk_reaches(tmp_path):
     assert "batch1 = 1,048,577" in done.stdout
 
 
+@pytest.mark.long_except("len(records) > 2")
 @pytest.mark.parametrize("condition", ["2 < len(records) < 3", "len(records) > 2"])
 def test_the_result_is_the_same_on_any_number_of_cores(check, monkeypatch, condition):
     judge, here = symbolic.SymbolicSearch._judge, []  # noqa: SLF001 - to count this process's share

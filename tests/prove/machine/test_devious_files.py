@@ -194,6 +194,7 @@ def test_a_file_that_some_number_breaks_does_not_hold_for_all(check, monkeypatch
         assert any("own.py:" in it["line"] for it in scope["unknowns"]["doubts"])
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", HARMLESS)
 def test_a_harmless_file_holds_for_all(check, name):
     exit_code, scope = searched(check, ONE, HARMLESS[name])

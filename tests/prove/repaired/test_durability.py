@@ -479,6 +479,7 @@ def test_another_solver_gives_the_same_answers(step):
     ]
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_run_length_encoded_log_behaves_like_a_plain_log(seed):

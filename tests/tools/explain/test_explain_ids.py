@@ -109,6 +109,7 @@ IDS = {
 """Every id, taken from where the commands take it, under the kinds that it may be explained as."""
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("kinds", IDS)
 def test_every_id_resolves_in_any_letter_case(kinds):

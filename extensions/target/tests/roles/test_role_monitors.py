@@ -57,6 +57,7 @@ SAMPLE_RUNS = (
 )
 
 
+@pytest.mark.long_except(every=5)
 @pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda defect: defect.name)
 def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):

@@ -50,6 +50,7 @@ def has_fix(witness, protocol):
     return fixes and (protocol.callers == "today" or fixes <= {*REPAIRED.repairs})
 
 
+@pytest.mark.long_except(every=5)
 @pytest.mark.parametrize(("witness", "protocol"), CASES)
 def test_check_shows_the_violation_of_a_witness(witness, protocol):
     assert f"broken: {witness.invariant}" in str(check(witness.name_in(protocol)))
