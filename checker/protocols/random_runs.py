@@ -148,12 +148,12 @@ class Sampled(ABC):
     def sentence(self) -> str:
         """What the scope of the failing run is."""
         if self.near is not None:
-            return "an edit-guided random run, shrunk"
+            return "a further random run after the edit, shrunk"
         return f"the random run of seed {self.tally.failing}, shrunk"
 
     def announce(self) -> None:
         """Say on standard error which run has failed, before the wait for its shrinking."""
-        run = "an edit-guided run from" if self.near else "the random run of"
+        run = "a further run after the edit, from" if self.near else "the random run of"
         then = "Shrinking it; Ctrl-C reports it as it is by then."
         if self.tally.goes_on:
             then = "The runs go on; Ctrl-C or -x ends them here."
