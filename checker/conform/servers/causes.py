@@ -25,6 +25,7 @@ BLOCKED = {
     "split_succeeds",
 }
 """At rest, something that needs the control plane does not get done."""
+DURABLE = "acknowledged_is_durable"
 FAILED_READ = "reads_fail_only_for_a_cause"
 FORGOTTEN = "topic_stays_known"
 UNDONE = "confirmed_settings_stay"
@@ -278,15 +279,34 @@ def first_source(seen: Evidence) -> bool:
 def scrubbed_copy(seen: Evidence) -> bool:
     """A scrub has asked for a source, and its node no longer has a record of its short copy."""
     violation, place = seen.violation, seen.place
-    if violation.invariant != "acknowledged_is_durable" or place is None:
+    if violation.invariant != DURABLE or place is None:
         return False
     now = next((it for it in violation.audit if it.covers(place)), None)
     holders = [node for node in now.copies if place.offset in now.copies[node]] if now else []
-    scrubbing = {it["from"] for it in seen.messages("verify_segment")}
     return bool(holders) and any(
         sealed.covers(place) and place.offset < sealed.end_at(node) < (sealed.end or 0)
         for _, sealed in seen.seals()
-        for node in scrubbing.difference(holders)
+        for node in seen.scrubbing_nodes().difference(holders)
+    )
+
+
+@cause
+def dropped_replica(seen: Evidence) -> bool:
+    """A set has lost a holder of the record, and has kept a node whose repair had failed."""
+    violation, place = seen.violation, seen.place
+    if violation.invariant not in {DURABLE, "delivered_is_final"} or place is None:
+        return False
+    now = next((it for it in violation.audit if it.covers(place)), None)
+    if now is None or now.end is None:
+        return False
+    holders = {node for node, copy in now.copies.items() if place.offset in copy}
+    return any(
+        len(after.replicas) < len(command.about.replicas)
+        and after.replicas[-1] in seen.scrubbing_nodes() - holders
+        and holders & {*command.about.replicas} - {*after.replicas, *now.replicas}
+        for command in seen.commands()
+        for after in command.changed
+        if command.about and after.id == now.id
     )
 
 
@@ -399,7 +419,7 @@ def _is_denied(seen: Evidence) -> bool:
 
 @cause
 def boot_ring(seen: Evidence) -> bool:
-    """A node denies the topic, after a reshard and a restart of its broker alone."""
+    """A node denies the topic, since its broker has started with the ring before a reshard."""
     return _is_denied(seen) and seen.violation.node in seen.brokers_with_an_old_ring()
 
 

@@ -62,6 +62,7 @@ class Cluster:
         if node not in self.up:
             self.up.add(node)
             self._update_majorities()
+            self._observe({"kind": "boot", "time": self.time, "node": node})
             self.ask("start", node)
 
     def crash(self, node: str) -> None:

@@ -57,6 +57,10 @@ class Evidence:
         found = (it for it in self.history.events if it.get("label") in labels)
         return [it for it in found if it["time"] <= self.violation.time]
 
+    def scrubbing_nodes(self) -> set[str]:
+        """Return the nodes whose scrub has looked for a source, to repair a copy."""
+        return {it["from"] for it in self.messages("verify_segment")}
+
     def has_move(self, *names: str) -> bool:
         """Return whether there has been a move of one of these kinds."""
         moves = self.history.moves
@@ -74,14 +78,15 @@ class Evidence:
         return [time for time in times if time <= self.violation.time]
 
     def brokers_with_an_old_ring(self) -> set[str]:
-        """Return the nodes that had started before the topic moved, and whose broker has since."""
+        """Return the nodes that began to boot before the topic moved, and their broker after."""
         moved_at = [it.time for it in self.commands() if it.name == "extract_topic"]
+        events = [it for it in self.history.events if it["time"] <= self.violation.time]
+        boots = {it["node"]: it["time"] for it in events if it["kind"] == "boot"}
         found = set()
         for node in self.history.setup.names:
-            # A restart of the whole node counts for each of its servers.
-            booted_at = max(self.restarts(node, ""), default=0)
-            killed_at = max(self.restarts(node, "broker"), default=0)
-            if any(booted_at <= time <= killed_at for time in moved_at) and booted_at < killed_at:
+            node_at = boots.get(node, 0)
+            broker_at = max(self.restarts(node, "broker"), default=0)
+            if any(node_at <= time <= broker_at for time in moved_at) and node_at < broker_at:
                 found.add(node)
         return found
 

@@ -465,7 +465,8 @@ class Run:
     def _fail(self, invariant: str, harm: str, record: Record | None = None, **about: Any) -> None:  # noqa: ANN401 - fields
         where = (record and record.place) or about.get("segment")
         time = self.history.events[-1]["time"]
-        violation = Violation(invariant, harm, time, where.range if where else 0, record, **about)
+        number = where.range if where else self.history.root
+        violation = Violation(invariant, harm, time, number, record, **about)
         self.violations.append(violation)
         self.history.events.append({"kind": "violation", "time": time, "harm": harm})
 

@@ -247,6 +247,13 @@ def scrubbed_copy(run: Played) -> bool:
 
 
 @trigger
+def dropped_replica(run: Played) -> bool:
+    """A store had given up its copy while another node was down."""
+    is_one_down = len(run.looks) < run.history.setup.nodes
+    return is_one_down and any(look.failed for look in run.looks.values())
+
+
+@trigger
 def lagging_follower(run: Played) -> bool:
     """With group commit, one follower was behind when the other stopped."""
     return run.whole.has_group_commit and any(

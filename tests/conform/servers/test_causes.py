@@ -122,14 +122,22 @@ def lost(*ends):
     return violation("acknowledged_is_durable", record=record(1, 0), audit=(now,))
 
 
+def relisting(*replicas):
+    before = segment(2, 0, 2, length=2)
+    after = replace(before, replicas=replicas)
+    return Command(0, "n2", "set_segment_replicas", None, before, (after,), (), {})
+
+
 def message(label, sender, receiver):
     return {"kind": "message", "label": label, "from": sender, "node": receiver}
 
 
+UNLISTED = replace(lost(), audit=relisting("n3", "n2").changed)
 FENCE, PING = command("begin_migration"), message("ping", "n1", "n2")
 MIGRATING = replace(command("register_segment"), refusal="migrating")
 SCRUB = message("verify_segment", "n2", "n1")
 MOVED, RING, REST = command("extract_topic"), command("advance"), {"kind": "rest"}
+BOOT, READY = ({"kind": kind, "node": "n2"} for kind in ("boot", "ready"))
 CONFLICT = replace(RING, refusal="conflict")
 CASES = {
     "low-horizon": (hidden(1), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], ["low-horizon"]),
@@ -200,12 +208,16 @@ CASES = {
     "boot-ring at rest": (unwritable("no_such_range"), [MOVED, "kill n2 broker"], ["boot-ring"]),
     "killed before the move": (unwritable("no_such_range"), ["kill n2 broker", MOVED], []),
     "another broker": (unwritable("no_such_range"), [MOVED, "kill n1 broker"], []),
-    "booted since": (unwritable("no_such_range"), [MOVED, "restart n2", "kill n2 broker"], []),
+    "booted since": (unwritable("no_such_range"), [MOVED, BOOT, "kill n2 broker"], []),
+    "booting during the move": (FORGOTTEN, [READY, BOOT, MOVED, READY], ["boot-ring"]),
     "unheard-split": (unwritable("migrating"), [FENCE, MIGRATING], ["unheard-split"]),
     "gossip has spread the split": (unwritable("migrating"), [FENCE, PING, MIGRATING], []),
     "the move has gone on": (unwritable("migrating"), [FENCE, MIGRATING, MOVED], []),
     "nothing was refused": (unwritable("no_quorum"), [FENCE], []),
     "scrubbed-copy": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2)), SCRUB], ["scrubbed-copy"]),
+    "dropped-replica": (UNLISTED, [SCRUB, relisting("n3", "n2")], ["dropped-replica"]),
+    "no repair has failed": (UNLISTED, [relisting("n3", "n2")], []),
+    "the failed copy is not last": (UNLISTED, [SCRUB, relisting("n2", "n3")], []),
     "no scrub": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2))], []),
     "a whole copy is gone": (lost(2, 0, 0), [seal(segment(2, 2, 0, length=2)), SCRUB], []),
     "every copy is gone": (lost(0, 0, 0), [seal(segment(2, 1, 0, length=2)), SCRUB], []),

@@ -21,7 +21,9 @@ finding "a topic takes writes after the node that was moving it has stopped", "g
     resume(rig, name, :membership)
   end
 
-  assert eventually(:ok, fn -> produce(rig, topic, "r0") end, 75_000) == :ok
+  # Each try lasts up to ten seconds, and the lease ends after fifteen.
+  Enum.any?(1..6, fn _ -> produce(rig, topic, "r0") == :ok end)
+  assert produce(rig, topic, "r1") == :ok
 end
 
 defp pending?(rig, name), do: MembershipServer.topology(server(rig, name, :membership)).pending
