@@ -193,7 +193,8 @@ def _brokers_called(state: State, step: Step) -> Iterable[Broker]:  # noqa: PLR0
         case (("consume" | "split" | "merge" | "close"), _):
             # A frontend keeps the head that it has opened, even if its view does not list that.
             heads = state.frontends[step.frontend].heads.values()
-            return [it.replica_set[0] for it in (*known.values(), *heads)]
+            sets = [it.replica_set for it in known.values()] + [it.replica_set for it in heads]
+            return [replicas[0] for replicas in sets]
         case (("write" | "heal" | "trim"), _):
             return state.constants.brokers
         case _:
