@@ -70,7 +70,7 @@ def core(tmp_path_factory):
         ("conform run --reference --only roll-*", "PASS"),
         ("findings", "refused-command"),
         ("findings F60", "F60 "),
-        ("findings expired-range", "Proposed fix"),
+        ("findings expired-range", "Fix, tried on"),
         ("explain record_seal/5", "ROL-3"),
         ("judge recording.jsonl", "every call agrees"),
         ("scopes", "client-*"),

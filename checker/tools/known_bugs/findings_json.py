@@ -95,7 +95,6 @@ def bug_json(bug: Bug) -> dict[str, object]:
         "risk",
         "places_in",
         "test_has_run",
-        "tests_a_fixed_part",
         "fix_in",
         "warning_run",
         "leaves",

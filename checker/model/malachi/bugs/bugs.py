@@ -55,6 +55,25 @@ class Place(NamedTuple):
     """An atom in the head that is meant, if the function has several."""
 
 
+class CuredTest(StrEnum):
+    """The test that shows a bug on the unchanged release, and not with our fixes."""
+
+    SCHEDULE = "stored schedule"
+    NODES = "test of real nodes"
+
+
+@dataclass(frozen=True, slots=True)
+class TriedFix:
+    """A small fix that we have made in `TRIED_ON`, and tested there together with the others."""
+
+    cures: CuredTest
+    place: str
+    change: str
+    risk: str = ""
+    after: Sequence[str] = ()
+    """The bugs whose tried fixes it needs."""
+
+
 @dataclass(frozen=True, slots=True)
 class Bug:
     """A protocol bug that Malachi's callers can reach, or another place where it does harm.
@@ -78,7 +97,7 @@ class Bug:
     needs_split: bool = False
     needs_setting: str = ""
     test_has_run: bool = False
-    tests_a_fixed_part: bool = False
+    tried: TriedFix | None = None
     repairs: Sequence[str] = ()
     """The repairs that close all of it, in the plan's order, without those that they need."""
     hides: bool = False
@@ -154,6 +173,14 @@ def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
     return [STATUSES[each] for each in bug.variants if STATUSES[each].was_reachable]
 
 
+def _parse_tried_fix(entry: Mapping[str, Any]) -> TriedFix:
+    """Build the table `tried`. Without a `change`, it is about the bug's option A."""
+    table = {**entry["tried"], "cures": CuredTest(entry["tried"]["cures"])}
+    if "change" not in table:
+        table |= {"place": entry["fix_in"], "change": entry.get("instead") or entry["fix"]}
+    return TriedFix(**table)
+
+
 def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
     """Build a `Bug` from its file, and from the protocol bug of the same name, if any."""
     read_elsewhere = {"rank", "first", "budgets", "design", "counterexamples"}
@@ -163,6 +190,7 @@ def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
         "fixed_in": fix_of(name),
         "places": {place: Place(*fields) for place, fields in entry["places"].items()},
         "evidence": BugEvidence(entry["evidence"]),
+        "tried": _parse_tried_fix(entry) if "tried" in entry else None,
     }
     if (protocol_bug := _PROTOCOL_BUGS.get(name)) is None:
         return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
@@ -213,6 +241,8 @@ def open_bugs_in(release: Release) -> dict[str, Bug]:
 
 _PROTOCOL_BUGS = {each.name: each for each in PROTOCOL_BUGS}
 REPOSITORY: str = OVERVIEW["repository"]
+TRIED_ON = NAMED[OVERVIEW["tried_on"]]
+"""The release in which we have made the tried fixes."""
 BUGS: Mapping[str, Bug] = {
     name: _parse_bug(name, file) for name, file in bug_files().items() if "rank" in file
 }

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
+from typing import NamedTuple
 
 from malachi_model.checker.machine.bug_files import (
     where_shown,
@@ -16,6 +17,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     FIXED,
     OPEN_BUGS,
     RANKED_PROTOCOL_BUGS,
+    TRIED_ON,
     Bug,
     BugEvidence,
     BugStatus,
@@ -248,6 +250,39 @@ def smallest_change(bug: Bug) -> str:
     return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
 
 
+class Proposal(NamedTuple):
+    """The one fix that a short report proposes."""
+
+    place: str
+    change: str
+    risk: str
+
+
+def proposal_for(bug: Bug) -> Proposal:
+    """Return the fix that we have tried, or else the smallest change that we know."""
+    if bug.tried is None:
+        return Proposal(bug.fix_in, smallest_change(bug), bug.risk or bug.warning)
+    return Proposal(bug.tried.place, bug.tried.change, bug.tried.risk)
+
+
+def needed_fixes(bug: Bug) -> list[Bug]:
+    """Return the bugs whose tried fixes have to come before this one's."""
+    return [BUGS[name] for name in bug.tried.after] if bug.tried else []
+
+
+def _first_fix(bug: Bug) -> str:
+    return "".join(f"First fix {earlier.name}. " for earlier in needed_fixes(bug))
+
+
+def _tried_in_words(bug: Bug) -> str:
+    """Return the fix that we have tried in Malachi, and the test that it cures."""
+    if bug.tried is None:
+        return "None has run in Malachi." if bug.name in OPEN_BUGS else ""
+    place, change, risk = proposal_for(bug)
+    cured = f"Together with our other fixes, it cures the {bug.tried.cures} on {TRIED_ON.version}."
+    return " ".join(filter(None, (f"In `{place}`: {_first_fix(bug)}{change}", risk, cured)))
+
+
 def smallest_fix(bug: Bug) -> str:
     """Return that change, with the harm that our check of the fixes has found in it."""
     fix = smallest_change(bug)
@@ -302,11 +337,12 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         else "",
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
         "With a purge": purge_in_words(bug),
+        "Tried fix": _tried_in_words(bug),
         "Fix A": where + smallest_fix(bug),
         "Its risk": "" if bug.warning else bug.risk,
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
         "Our advice": upgrade + advice(bug, recorded().results),
-        "What we tried": what_was_tried(bug, recorded().results),
+        "In our model": what_was_tried(bug, recorded().results),
         "Its test": node_test_in_words(bug),
         "On real nodes": bug.on_nodes,
         "Caveats": bug.doubt,
@@ -331,8 +367,10 @@ def summary_lines(bug: Bug) -> Iterator[str]:
         yield fill(step, WIDTH, initial_indent=f"  {number}. ", subsequent_indent=" " * 5)
     yield from ("", paragraph(f"Cause: {line_in_words(bug, name)}. {place.fault}"))
     if bug.is_in(NEWEST) and not bug.withdrawn:
-        yield paragraph(f"Proposed fix, in `{bug.fix_in}`: {smallest_change(bug)}")
-        if risk := bug.risk or bug.warning:
+        where, change, risk = proposal_for(bug)
+        kind = f"Fix, tried on {TRIED_ON.version}," if bug.tried else "Untried fix,"
+        yield paragraph(f"{kind} in `{where}`: {_first_fix(bug)}{change}")
+        if risk:
             yield paragraph(f"Its risk: {risk}")
 
 

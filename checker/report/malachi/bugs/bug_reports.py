@@ -23,7 +23,8 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     NO_REPAIR,
     WIDTH,
     condition_in_words,
-    smallest_change,
+    needed_fixes,
+    proposal_for,
     status_in_words,
 )
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
@@ -40,6 +41,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import sequence
 from malachi_model.checker.search.report import Trace
 
 ONE_NODE = "`f1` and `b1` are one node."
+TRIED = "We tested option A only together with our other fixes."
 WHAT_RAN = {
     BugEvidence.NODES: "We reproduced this on whole, unchanged nodes of {}, with a control.",
     BugEvidence.SCHEDULER: "We reproduced this on the servers of {}, in a simulated network.",
@@ -105,8 +107,9 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
 
 def _fix_options(bug: Bug) -> Iterator[str]:
     """Yield the smallest fix of a bug, and the alternatives that need none of our repairs."""
-    where = f"Change `{bug.fix_in}`." if bug.fix_in else "A workaround."
-    yield f"**A. {where}** {smallest_change(bug)}"
+    place, change, _ = proposal_for(bug)
+    where = f"Change `{place}`." if place else "A workaround."
+    yield f"**A. {where}** {change}"
     if bug.unrepaired:
         yield f"**B. A change of design.** {NO_REPAIR} {bug.unrepaired}"
     yield f"**Or do nothing.** That leaves this: {bug.harm}."
@@ -114,9 +117,10 @@ def _fix_options(bug: Bug) -> Iterator[str]:
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what a bug's smallest fix could break, and what its evidence does not cover."""
-    if risk := bug.risk or bug.warning:
+    if risk := proposal_for(bug).risk:
         yield f"Option A has a risk. {risk}"
-    yield "We have not run Malachi's tests with option A."
+    yield from (f'Option A needs the fix of "{earlier.title}".' for earlier in needed_fixes(bug))
+    yield TRIED if bug.tried else "We have not tried option A."
     yield from filter(None, (bug.with_purge, bug.doubt))
 
 

@@ -26,6 +26,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     REPOSITORY,
     BugEvidence,
     BugStatus,
+    CuredTest,
     file_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -48,11 +49,11 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     model_commands,
     overview_lines,
     plan_lines,
-    smallest_change,
+    proposal_for,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
-from malachi_model.checker.report.malachi.exunit.node_tests import node_test_body
+from malachi_model.checker.report.malachi.exunit.node_tests import has_node_test, node_test_body
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
@@ -172,7 +173,7 @@ def test_an_issue_links_each_place_in_one_release_and_has_the_steps_and_the_smal
     ]
     assert len(bug.steps) >= 3
     assert all(step in report for step in bug.steps)
-    assert first_option.endswith(smallest_change(bug))
+    assert first_option.endswith(proposal_for(bug).change)
     assert "fetch-topic" not in first_option
     is_a_setting = bug.name == "short-set"  # its option A changes no code
     assert bug.fix_in in bug.places or ((bug.unrepaired or is_a_setting) and not bug.fix_in)
@@ -202,7 +203,10 @@ def test_a_report_fits_one_screen_and_says_what_its_bug_needs(bug, capsys):
 
     assert rows + lines_of_the_searches <= 24
     assert all(part in report for part in (bug.seen_as, *bug.steps, next(iter(bug.places))))
-    assert smallest_change(bug) in report or bug.status in {BugStatus.FIXED, BugStatus.WITHDRAWN}
+    if bug.status not in {BugStatus.FIXED, BugStatus.WITHDRAWN}:
+        assert proposal_for(bug).change in report
+        assert ("Untried fix" in report) != ("Fix, tried on v0.30.0" in report)
+        assert ("Untried fix" in report) == (bug.tried is None)
     for text in (report, bug_report(bug), " ".join(facts_of(bug).values())):
         assert ("only a remote shell can start" in text) == bug.needs_split
         assert ("which is off by default" in text) == bool(bug.needs_setting)
@@ -241,6 +245,18 @@ def test_an_issue_has_the_test_of_whole_nodes_and_its_commands_or_says_that_ther
     assert node_test_body(BUGS["thin-tail"]) in report
     assert "thin-tail --exunit test/holes\nmix test test/holes/thin_tail_test.exs" in report
     assert "We have no ExUnit test" in bug_report(BUGS["late-move"])
+
+
+@pytest.mark.parametrize("bug", [it for it in BUGS.values() if it.tried], ids=lambda it: it.name)
+def test_a_tried_fix_cures_a_test_that_exists_and_needs_only_tried_fixes(bug):
+    has_test = {CuredTest.SCHEDULE: has_schedule, CuredTest.NODES: has_node_test}
+
+    assert has_test[bug.tried.cures](bug)
+    assert all(BUGS[name].tried for name in bug.tried.after)
+    assert file_of(bug.tried.place)
+    assert bug.tried.change in facts_of(bug)["Tried fix"]
+    assert bug_json(bug)["tried"]["change"] == bug.tried.change
+    assert "We have not tried option A" not in bug_report(bug)
 
 
 def test_the_manual_ranks_the_same_bugs_first():

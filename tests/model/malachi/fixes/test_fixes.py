@@ -319,7 +319,7 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
     assert comparison.worse
     assert bug.warning_run in HARMFUL_RUNS
     assert bug.warning in facts_of(bug)["Fix A"]
-    assert (bug.risk or bug.warning) in bug_report(bug)
+    assert bug.tried or (bug.risk or bug.warning) in bug_report(bug)
     step = step_of(bug)
     if step and bug.warning_run in RESULTS[step.after].harms.values():
         assert "Our step does that too" in bug.warning
