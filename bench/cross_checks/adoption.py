@@ -1,7 +1,7 @@
 """Can each repair be adopted alone, and can Malachi stop after any step of the plan?
 
 Runs `malachi-model check --repairs` for each repair with what it needs, and for each beginning of
-the plan (`findings --plan`) with the repairs that Malachi has. Ends with 1 unless each ends with 0.
+`findings --plan --all` with the repairs that Malachi has. Ends with 1 unless each ends with 0.
 A NAME selects one repair, and a NUMBER the first so many repairs of the plan.
 
     python -m bench.cross_checks.adoption [NAME|NUMBER...]

@@ -1,4 +1,4 @@
-"""Does each repair of `findings --plan` pass the random runs, with the repairs up to there?
+"""Does each repair of `findings --plan --all` pass the random runs, with the repairs up to there?
 
     python -m bench.cross_checks.plan_steps [--seed 0] [--runs 2000] [--adopted] [STEP ...]
 

@@ -374,7 +374,7 @@ class Fixes(Subject):
         if self.is_whole and (reported := self._reported_runs()):
             yield (
                 f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"
-                " order made worse: see `findings --plan`."
+                " order made worse: see `malachi-model spec holes.md`."
             )
         if bugs := sorted({bug for each in tried for bug in each.bugs}):
             yield f"Open bugs violate the machine's invariants: {listed(bugs)}. {PAST_BUGS_LIMIT}"
@@ -393,7 +393,7 @@ class Fixes(Subject):
                 return f"{option.entry}: {how_to_declare(option)}"
         if missing_fix := results.closing.details:
             return f"This run passes if you also fix {missing_fix}."
-        return "`malachi-model findings --plan` lists our complete fixes, in order."
+        return "`malachi-model findings --plan --all` lists our complete fixes, in order."
 
     def as_json(self, results: Results, /) -> dict[str, object]:
         """Return the field `fixed`."""

@@ -347,7 +347,7 @@ def protocol_of_release(release: Release) -> Protocol:
 
 @cache
 def planned_protocol() -> Protocol:
-    """Return the oldest release after all steps of `findings --plan`. It has only random runs."""
+    """Return the oldest release after all of `findings --plan --all`. It has only random runs."""
     from malachi_model.checker.model.malachi.bugs.repair_order import STEPS
 
     return _OfCalls(

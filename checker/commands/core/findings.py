@@ -18,7 +18,6 @@ from malachi_model.checker.tools.known_bugs.findings_areas import (
 from malachi_model.checker.tools.known_bugs.findings_exunit import (
     write_exunit_tests,
 )
-from malachi_model.checker.tools.known_bugs.findings_fixes import check_fixes
 from malachi_model.checker.tools.known_bugs.findings_here import show_bugs_here
 from malachi_model.checker.tools.known_bugs.findings_remedies import (
     try_remedies,
@@ -53,21 +52,18 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
     help="Say which bugs the compiled checkout of Malachi in the current folder has, and at which"
     " lines. It plays each bug's stored schedule on the real servers, and fails if a bug shows.",
 )
-@click.option("--plan", "is_plan", is_flag=True, help="List the fixes in the order that we advise.")
+@click.option(
+    "--plan",
+    "is_plan",
+    is_flag=True,
+    help="List the small fixes that we have tried together in Malachi, in their order. With --all,"
+    " list the larger repairs of our model instead.",
+)
 @click.option(
     "--issue",
     "is_issue",
     is_flag=True,
     help="Print a report on one bug in Markdown, for Malachi's issue tracker. It sends nothing.",
-)
-@click.option(
-    "--fixes",
-    "checks_fixes",
-    is_flag=True,
-    help="Compare the model before and after the named bugs' steps of --plan: what a step closes,"
-    " and whether it makes any run worse. One step takes up to two minutes, and all take about 15"
-    " CPU minutes. With --out, write fix_results.json; if no bug is named, steps whose rules are"
-    " unchanged then only replay their stored runs.",
 )
 @click.option(
     "--remedies",
@@ -96,13 +92,12 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
 @out_option
 @format_option
 @METER.running("searching for the counterexamples")
-def findings(  # noqa: C901, PLR0911 - one case for each mode
+def findings(
     names: tuple[str, ...],
     is_whole: bool,
     is_here: bool,
     is_plan: bool,
     is_issue: bool,
-    checks_fixes: bool,
     are_closed: bool,
     is_account: bool,
     tests: Path | None,
@@ -122,25 +117,21 @@ def findings(  # noqa: C901, PLR0911 - one case for each mode
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     modes["--here"] = is_here
-    forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
+    others = (is_account, are_closed, is_whole and not is_plan, folder)
+    forbid_mixing(modes, has_others=any(others))
     forbid_json(modes, form)
-    if is_here and not checks_fixes:
+    if is_here:
         # The code itself says what it has fixed, so the setting `fixed` is not read.
         return show_bugs_here([*map(bug_named, names)], Path(), form)
     declared = configured_fixes(config)
     fixed = NO_FIXES if declared is None else declared
     if fixed and tests is None:
-        ignoring = (is_issue, checks_fixes, are_closed, is_account, is_plan and form != "text")
+        ignoring = (is_issue, are_closed, is_account, is_plan and form != "text")
         show_fixes(fixed, config, form, is_ignored=any(ignoring))
     else:
         show_notes(fixed)
-    if checks_fixes:
-        if any((*modes.values(), is_account, are_closed, is_whole)):
-            raise CommandError("--fixes goes only with --out and --format: leave out the others")
-        named = {bug.name: bug for bug in map(bug_named, names)}
-        return check_fixes([*named.values()], folder, form)
     if is_plan or is_issue:
-        return show_plan(names, form) if is_plan else show_bug_report(names)
+        return show_plan(names, form, is_whole=is_whole) if is_plan else show_bug_report(names)
     if is_account:
         if names or folder is not None or are_closed:
             said = "--places lists all areas, and takes no NAME, --remedies or --out"

@@ -26,7 +26,7 @@ FULL = "# The adapter loads what `mix compile` has built for MIX_ENV.\nwalks = 3
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
 TODAY = """protocol = "today"
-# After each step of `malachi-model findings --plan`, put its line of `fixed` here.
+# After each fix of `malachi-model findings --plan`, add its entry to `fixed` here.
 """
 """The settings for a checkout of today's Malachi."""
 TODAYS_FUNCTIONS = ("consume_view", "read_consume_view", "mark_durable", "seed_durable")

@@ -156,7 +156,7 @@ def describe_repair(name: str) -> Facts:
     if name in STEPS:
         yield (
             "the plan",
-            f"step {STEPS[name]} of {max(STEPS.values())}: malachi-model findings --plan",
+            f"step {STEPS[name]} of {max(STEPS.values())}: malachi-model findings --plan --all",
         )
     yield from (
         ("fixes", f"{it.name}: {it.title}") for it in RANKED_PROTOCOL_BUGS if name in it.repairs

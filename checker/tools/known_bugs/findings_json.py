@@ -14,6 +14,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
     PLAN,
     PLANNED_BUGS,
+    TRIED_BUGS,
     planned_repairs,
     unplanned_bugs,
 )
@@ -39,13 +40,14 @@ RELEASED_EVIDENCE = {
 
 
 def plan_json() -> dict[str, object]:
-    """Return the local fixes, the repairs in their order, and the bugs that are left, as JSON."""
+    """Return the tried fixes, the model's fixes and repairs, and the bugs that those leave."""
     fixes = [
         {"bug": it.name, "places": [*it.places], "change": it.fix, "scenarios": [*it.scenarios]}
         for it in PLANNED_BUGS.values()
         if it.fix and not it.no_run
     ]
     return {
+        "tried": [{"bug": bug.name, **asdict(bug.tried)} for bug in TRIED_BUGS if bug.tried],
         "order": [list(step.changes) for step in FIX_ORDER],
         "fixes": fixes,
         "plan": [asdict(each) for each in PLAN.values()],

@@ -9,7 +9,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
     open_bugs_in,
 )
-from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
@@ -36,6 +35,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     plan_lines,
     summary_lines,
     table_lines,
+    tried_plan_lines,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import (
     bug_report,
@@ -203,8 +203,6 @@ def show_any_bug(
     say("\n".join((f"As a report: {command} --issue", *here)))
     for line in (*machine_lines(subject), *scenario_lines(subject)):
         say(line)
-    if step_of(subject) or subject.warning:
-        say(f"Compare again: {command} --fixes. The order: findings --plan")
 
 
 def budget_lines(bug: Bug) -> Iterator[str]:
@@ -262,14 +260,14 @@ def show_counterexamples(names: Sequence[str], searched: RecordResults, *, is_wh
         say(total if names else f"{total}. {COUNTEREXAMPLES_AND_BUGS}")
 
 
-def show_plan(names: Sequence[str], form: Format = "text") -> Exit:
-    """Print the repairs in order of adoption; raise CommandError if any name is given."""
+def show_plan(names: Sequence[str], form: Format, *, is_whole: bool) -> Exit:
+    """Print the tried fixes, or with `is_whole` the repairs. Raises CommandError for any name."""
     if names:
-        raise CommandError("--plan lists all repairs, and takes no NAME")
+        raise CommandError("--plan lists all fixes, and takes no NAME")
     if form == "json":
         write_json("plan", plan_json())
     else:
-        say("\n".join(plan_lines()))
+        say("\n".join(plan_lines() if is_whole else tried_plan_lines()))
     return Exit.OK
 
 

@@ -140,8 +140,8 @@ def plan_section() -> nodes.section:
         for heading, closed in steps.items()
     )
     words = (
-        "Adopt the fixes in this order. `malachi-model findings --plan` also says where each"
-        " changes the code, and what it costs."
+        "Adopt the repairs in this order. `malachi-model findings --plan --all` also says where"
+        " each changes the code, and what it costs."
     )
     return section("The plan", paragraph(words), table(("step", "closes"), rows), anchor="plan")
 

@@ -112,7 +112,6 @@ def test_each_stored_schedule_belongs_to_a_bug_with_a_cause_and_a_trigger():
         ("expired-rang", "did you mean expired-range"),
         ("F15", "name its bug, expired-range"),
         ("--all", "--here goes with no other option"),
-        ("--fixes", "leave out the others"),
     ],
 )
 def test_bad_input_gets_one_line(given, said, tmp_path, monkeypatch, capsys):

@@ -70,6 +70,8 @@ class TriedFix:
     place: str
     change: str
     risk: str = ""
+    is_partial: bool = False
+    """Whether it leaves a way to the bug, which `risk` then names."""
     after: Sequence[str] = ()
     """The bugs whose tried fixes it needs."""
 

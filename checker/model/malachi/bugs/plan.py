@@ -1,7 +1,7 @@
-"""The order in which we advise fixing Malachi's bugs, and the repairs in it: see `plan.toml`.
+"""The fixes that we have tried in Malachi, and the order of our repairs: see `plan.toml`.
 
-A *change* is a repair, or a local fix, which has the name of its bug. A *step* of the order is one
-or more changes that are released together. The order was found and compared on `PLAN_RELEASE`.
+In that order, a *change* is a repair, or a local fix of the model, which has the name of its bug. A
+*step* is one or more changes that are released together. The order was found on `PLAN_RELEASE`.
 """
 
 import re
@@ -21,6 +21,10 @@ from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.reference.releases import NAMED
 from malachi_model.reference.today_table import ADOPTED
 
+TRIED_BUGS: tuple[Bug, ...] = tuple(BUGS[name] for name in LISTED["tried"]["order"])
+"""The bugs with a tried fix, in the order in which we made those."""
+TRIAL: str = LISTED["tried"]["result"]
+"""What the real servers did without and with all of them."""
 PLAN_RELEASE = NAMED[LISTED["release"]]
 PLANNED_BUGS: Mapping[str, Bug] = bugs_in(PLAN_RELEASE)
 """The bugs of that release, some of which Malachi has closed since."""
@@ -143,19 +147,6 @@ def _fix_steps() -> Iterator[FixStep]:
 
 
 FIX_ORDER: tuple[FixStep, ...] = tuple(_fix_steps())
-
-
-@dataclass(frozen=True, slots=True)
-class Omission:
-    """The harm that a step adds if one of its changes is left out, and a run that shows it."""
-
-    harm: str
-    run: str
-
-
-OMISSIONS: Mapping[str, Omission] = {
-    change: Omission(**entry) for change, entry in LISTED["without"].items()
-}
 
 
 def step_of(bug: Bug) -> FixStep | None:

@@ -5,6 +5,9 @@
 These are a fix of their own in their frontend, the fix that we advise, one option of a bug's
 report, and their own rules. That file looks like `local_fixes.py`, but each function has the name
 of the rule that it replaces. An entry for a bug that the release no longer has only gets a note.
+
+"stale-head:tried" is the fix that we have tried in Malachi. Our model need not have that fix, so
+the checks treat it like one of the maintainer's own.
 """
 
 import json
@@ -49,6 +52,7 @@ RULE_NAMES = COMPOSITE.union(
 )
 """The rules that a file may replace."""
 OWN_WAY = "own"
+TRIED = "tried"
 
 
 @dataclass(frozen=True, eq=False)
@@ -72,6 +76,11 @@ class DeclaredFix:
     def is_own_way(self) -> bool:
         """Whether the fix is only in the maintainer's frontend, in a form that we do not know."""
         return not (self.changes or self.file)
+
+    @property
+    def is_tried(self) -> bool:
+        """Whether it names the fix that we have tried in Malachi."""
+        return self.entry.partition(":")[2].strip() == TRIED
 
     def as_ours(self) -> DeclaredFix:
         """Return the entry with our smallest fix of its bug in the place of the maintainer's."""
@@ -262,6 +271,8 @@ class DeclaredFixes:
         for fix in self.entries:
             if fix.file:
                 lines.append(f"Fixed: {fix.bug.name}, by {listed([*fix.functions])} in {fix.file}.")
+            elif fix.is_tried:
+                lines.append(f"Fixed: {fix.bug.name}, by the fix that we have tried in Malachi.")
             elif fix.is_own_way:
                 lines.append(f"Fixed: {fix.bug.name}, in your own way.")
             else:
@@ -287,12 +298,14 @@ class DeclaredFixes:
     def advice(self) -> str:
         """Return a sentence on the next step of the advised order."""
         gone = bugs_not_in(self.release.version).union(self.bugs)
+        if any(fix.is_tried for fix in self.entries):
+            return "`malachi-model findings --plan` lists all fixes that we have tried."
         if (step := next_step(gone)) is None:
             return "Every step of our order of fixes is done."
         bugs = listed([name for name in step.closes if name not in gone])
         return (
             f"Step {step.number} of our order fixes {bugs}."
-            " `malachi-model findings --plan` has its changes, and its line of `fixed`."
+            " `malachi-model findings --plan --all` has its changes, and its line of `fixed`."
         )
 
 
@@ -317,11 +330,22 @@ def read_fixes(entries: Sequence[str], folder: Path, release: Release = NEWEST) 
         if choice.endswith(".py"):
             file = folder / choice
             fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug, files))
+        elif choice == TRIED:
+            fixes[name] = _tried_fix(entry, bug)
         elif choice == OWN_WAY or (bug.fixed_in and not (colon or advised_changes(bug))):
             fixes[name] = DeclaredFix(entry, bug)
         else:
             fixes[name] = DeclaredFix(entry, bug, _our_changes(bug, choice if colon else None))
     return DeclaredFixes(tuple(fixes.values())).on(release)
+
+
+def _tried_fix(entry: str, bug: Bug) -> DeclaredFix:
+    """Return an entry such as `stale-head:tried`. Raises CommandError."""
+    if bug.tried is None:
+        raise CommandError(f'we have tried no fix of {bug.name}: write "{bug.name}:{OWN_WAY}"')
+    if bug.tried.is_partial:
+        raise CommandError(f"our tried fix leaves a part of {bug.name}: leave out its entry")
+    return DeclaredFix(entry, bug)
 
 
 def _our_changes(bug: Bug, letter: str | None) -> frozenset[str]:

@@ -5,8 +5,7 @@ random ones, and `paired_runs` says what counts as harm.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import replace
-from functools import cache, partial
+from functools import cache
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -27,32 +26,12 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import (
     HarmPlayer,
     harms_of,
     random_run,
-    with_todays_nodes,
 )
-from malachi_model.checker.model.malachi.fixes.paired_search import harmful_short_runs, prefixes_of
-from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
+from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
+from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.reference.releases import NAMED, Release
 
-
-class Start(NamedTuple):
-    """Where a short search begins: after the first acts of a listed open search."""
-
-    scope: str
-    nodes: int
-    faults: int = 0
-    has_reader: bool = True
-
-
-STARTS = (
-    Start("open-rolled", nodes=1, faults=1),
-    Start("open-rolled", nodes=2),
-    Start("open-lagging", nodes=2),
-    # With a reader, most runs would only show the bug expired-range.
-    Start("open-expired", nodes=1, has_reader=False),
-)
-"""Faults, stale views, unequal copies and expiry each get a search, as one for all is too slow."""
 CASES: Mapping[str, str] = {
     case: scope for bug in BUGS.values() for case, scope in cases_of(bug).items()
 }
@@ -115,37 +94,10 @@ class Comparison:
             self.try_script(run)
         return len(runs)
 
-    def try_short_runs(self) -> None:
-        """Compare the runs of the short searches."""
-        for start in STARTS:
-            for run in harmful_short_runs(
-                _script_of_start(start), self.after, start.faults, has_reader=start.has_reader
-            ):
-                self.try_script(run)
-
     def try_random_runs(self, count: int, first_seed: int = 0) -> None:
         """Compare the runs of some seeds."""
         for seed in range(first_seed, first_seed + count):
             self.compare(random_run(seed, self.after))
-
-    def shrink(self, run: WorseRun) -> Script:
-        """Return a short run to which the later rules still add the same kind of harm."""
-
-        def is_worse(player: Player) -> bool:
-            assert isinstance(player, HarmPlayer), "the shrinker gets no other"
-            return bool(self.added_to(player, frozenset({run.harm})))
-
-        new_player = partial(HarmPlayer, rules=self.after)
-        return script_of(PathShrinker(run.player, new_player, is_worse).shrink())
-
-
-def _script_of_start(start: Start) -> Script:
-    listed = script_named(start.scope)
-    cluster = Script(
-        brokers=listed.replicas, replicas=listed.replicas, frontends=start.nodes, callers="today"
-    )
-    first = tuple(line for line in listed.first if line.startswith(cluster.setup.frontends))
-    return with_todays_nodes(replace(cluster, first=first))
 
 
 def closed_cases(rules: Rules, cases: Iterable[str] = CASES) -> tuple[str, ...]:

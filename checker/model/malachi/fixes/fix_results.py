@@ -1,12 +1,11 @@
-"""What the comparison of each advised step found, and its record in `fix_results.json`.
+"""The kinds of harm, and what a comparison of the repairs' steps on v0.28.3 once found.
 
-All steps take minutes, so reports quote the record, and `findings --fixes` confirms it.
-`malachi-model findings --fixes --out checker/generated` writes it again.
+Nothing writes `fix_results.json` any more. `check` replays its runs on every declared fix.
 """
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache
 from importlib.resources import files
@@ -48,16 +47,6 @@ class FixResult:
     random_runs: int
     guided_runs: int
     prefixes: int
-    worse_runs: int
-    first_seed: int
-    rules_hash: str
-    """The hash of the rules and fixes that were compared."""
-
-    @property
-    def statements(self) -> frozenset[str]:
-        """What a report says of the step, apart from the numbers of runs."""
-        closed = (f"closes {case}" for case in self.closes)
-        return frozenset((*closed, *(f"adds {harm}" for harm in (*self.harms, *self.costs))))
 
 
 class FixRecord(NamedTuple):
@@ -71,23 +60,12 @@ class FixRecord(NamedTuple):
     So a harm that was found once is found again, even if its seed gives another run by then.
     """
 
-    def as_text(self) -> str:
-        """Return the content of `RECORD_FILE`."""
-        results = {name_of(changes): asdict(result) for changes, result in self.results.items()}
-        content = {"harmful_runs": self.harmful_runs, "results": results}
-        return json.dumps(content, indent=1, sort_keys=True) + "\n"
-
-
-def name_of(changes: ChangeSet) -> str:
-    """Return a name such as `fetch-topic+open-at-edge`."""
-    return "+".join(sorted(changes))
-
 
 @cache
 def recorded() -> FixRecord:
     """Return the results that ship with the package."""
     content = json.loads(
-        files("malachi_model.checker.generated").joinpath(RECORD_FILE).read_text("utf-8")
+        files("malachi_model.checker.model.malachi.fixes").joinpath(RECORD_FILE).read_text("utf-8")
     )
     results = {
         frozenset(name.split("+")): FixResult(
@@ -97,9 +75,6 @@ def recorded() -> FixRecord:
             entry["random_runs"],
             entry["guided_runs"],
             entry["prefixes"],
-            entry["worse_runs"],
-            entry["first_seed"],
-            entry["rules_hash"],
         )
         for name, entry in content["results"].items()
     }

@@ -26,10 +26,11 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
 from malachi_model.checker.model.malachi.bugs.plan import (
     AFTERWARDS,
     FIX_ORDER,
-    OMISSIONS,
     PLAN,
     PLAN_RELEASE,
     PLANNED_BUGS,
+    TRIAL,
+    TRIED_BUGS,
     PlannedRepair,
     earlier_fixes,
     planned_repairs,
@@ -42,24 +43,18 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     all_assumptions,
 )
+from malachi_model.checker.model.malachi.fixes.declared_fixes import TRIED
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     advice,
     how_to_declare,
-    trials_in_words,
-    what_was_tried,
 )
 from malachi_model.checker.report.malachi.exunit.node_tests import has_node_test, node_test_in_words
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
-DESPITE_HARM = (
-    "Release this step all the same. We stored one such run for each kind of harm, and each needs a"
-    " bug that is still open, or is a stated cost. `malachi-model spec holes.md` says which later"
-    " step, if any, ends the harm. `check` leaves those runs out."
-)
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 FIX_FIRST = (
@@ -210,7 +205,6 @@ def overview_lines() -> Iterator[str]:
             "Harm": bug.seen_as,
             "Trigger": f"{bug.trigger.capitalize()}.",
             "Location": line_in_words(bug, bug.fix_in),
-            "Our advice": advice(bug, recorded().results),
             "Why this rank": reason,
         }
         yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
@@ -303,8 +297,8 @@ def larger_fix(bug: Bug) -> str:
     before += [f"the repair `{step.name}`" for step in planned_repairs(bug) if step not in own]
     if before:
         sentences.append(
-            f"This builds on {', then '.join(before)}, which `malachi-model findings --plan`"
-            " describes."
+            f"This builds on {', then '.join(before)}, which"
+            " `malachi-model findings --plan --all` describes."
         )
     return " ".join(sentences)
 
@@ -341,8 +335,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "Fix A": where + smallest_fix(bug),
         "Its risk": "" if bug.warning else bug.risk,
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
-        "Our advice": upgrade + advice(bug, recorded().results),
-        "In our model": what_was_tried(bug, recorded().results),
+        "With repairs": upgrade + advice(bug, recorded().results),
         "Its test": node_test_in_words(bug),
         "On real nodes": bug.on_nodes,
         "Caveats": bug.doubt,
@@ -444,15 +437,35 @@ def all_descriptions() -> Iterator[str]:
     yield "To see a counterexample: findings F6. Where we looked for bugs: findings --places"
 
 
+def tried_plan_lines() -> Iterator[str]:
+    """Yield the fixes that we have tried in Malachi, in their order, and the bugs without one."""
+    yield paragraph(
+        f"We made these {len(TRIED_BUGS)} small fixes in Malachi {TRIED_ON.version}, in this order,"
+        f" and tested them together. {TRIAL} After each, run `malachi-model findings NAME --here`,"
+        " and add any entry to your setting `fixed`."
+    )
+    for number, bug in enumerate(TRIED_BUGS, 1):
+        place, change, risk = proposal_for(bug)
+        is_partial = bug.tried and bug.tried.is_partial
+        facts = {
+            "Where": f"`{place}` ({file_of(place)})",
+            "Change": _first_fix(bug) + change,
+            "Its risk": risk,
+            "Entry": "none: a part of the bug remains" if is_partial else f'"{bug.name}:{TRIED}"',
+        }
+        yield from ("", f"{number}. {bug.name}")
+        yield from fact_lines({heading: text for heading, text in facts.items() if text})
+    untried = ", ".join(name for name, bug in OPEN_BUGS.items() if not bug.tried)
+    yield from ("", paragraph(f"We have tried no fix of these open bugs: {untried}."))
+    yield "The larger repairs of our model: malachi-model findings --plan --all"
+
+
 def plan_lines() -> Iterator[str]:
-    """Yield the advised order: each change under the number of its step."""
+    """Yield the order of the repairs: each change under the number of its step."""
     yield fill(
-        f"We advise fixing the bugs of Malachi {PLAN_RELEASE.version} in this order, which we have"
-        f" not compared on a later release. {closed_sentence()}"
-        " Release the changes that have the same"
-        " number together. Most bugs also have a smaller fix, which `findings NAME --all` describes"
-        " without a recommendation. We compared the steps on the model, but they have never run in"
-        " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
+        f"These changes close the bugs of Malachi {PLAN_RELEASE.version} in our model, and have"
+        f" never run in Malachi. {closed_sentence()} Release the changes that have the same number"
+        " together. The model takes shortcuts, so first read the limits in `malachi-model spec"
         f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
     )
@@ -463,13 +476,6 @@ def plan_lines() -> Iterator[str]:
                 yield from fact_lines(facts_of_step(PLAN[name]))
             else:
                 yield from ("", f"{step.number}. {name}", *fact_lines(_facts_of_fix(BUGS[name])))
-            if name in OMISSIONS:
-                shown = f"`findings {step.closes[0]} --fixes` shows the run."
-                yield from fact_lines({"If left out": f"{OMISSIONS[name].harm} {shown}"})
-        if result := recorded().results.get(step.after):
-            yield from fact_lines({"What we tried": trials_in_words(result)})
-            if result.harms:
-                yield from fact_lines({"Our advice": DESPITE_HARM})
         yield from fact_lines({"Then declare": f"fixed = {json.dumps(step.fixed)}"})
     left = ", ".join(unplanned_bugs())
     yield from (

@@ -1,4 +1,4 @@
-"""Says in words and in JSON where a bug is in the advised order, and what was tried for it."""
+"""Says in words and in JSON where a bug is in the order of the repairs, and what a fix changes."""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -69,40 +69,6 @@ def how_to_declare(option: FixOption) -> str:
         return f"After its whole step, declare {line}."
     entry = line if option.passing_entries else f'`"{option.entry}"` in `fixed`'
     return f"{outcome_of_option_a(option.bug)} Declare it with {entry}.".lstrip()
-
-
-def trials_in_words(result: FixResult) -> str:
-    """Return how a step was compared with the one before it, and what came of that."""
-    guided = f" and {result.guided_runs} guided" if result.guided_runs else ""
-    said = (
-        f"We compared our model of {PLAN_RELEASE.version} before and after this step in"
-        f" {result.prefixes} prefixes of stored scripts, in short searches, and in"
-        f" {result.random_runs} random{guided} runs."
-    )
-    if result.harms:
-        harms = ", or ".join(HARMS[harm] for harm in result.harms)
-        said += f" {counted(result.worse_runs, 'run')} got WORSE (`--fixes` shows how): {harms}."
-    else:
-        said += " None got worse, but other runs may."
-    if result.costs:
-        said += f" As a cost, in some run {', or '.join(HARMS[cost] for cost in result.costs)}."
-    return said
-
-
-def what_was_tried(bug: Bug, results: Results) -> str:
-    """Return a paragraph on the comparison of a bug's step, or nothing if it has none."""
-    option = recommended_option(bug, results)
-    if option is None:
-        return ""
-    result = results[option.with_prerequisites]
-    closed, left = closed_and_open(bug, result)
-    if total := len(closed) + len(left):
-        ending = f"The harm ends in {len(closed)} of the bug's {counted(total, 'script')}"
-    else:
-        ending = "No client sees this bug, so no run shows that it ends"
-    if untried := untried_counterexamples(bug):
-        ending += f"; we have no script for {counted(len(untried), 'further variant')}"
-    return f"{trials_in_words(result)} {ending}."
 
 
 def compared_lines(script: Script, before: Rules, after: Rules) -> Iterator[str]:

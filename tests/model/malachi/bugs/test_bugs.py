@@ -37,6 +37,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
+from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.model.malachi.fixes.fix_check import planned_rules
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.naming import model_named
@@ -55,6 +56,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.exunit.node_tests import has_node_test, node_test_body
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.checker.tools.known_bugs.findings_here import has_schedule
@@ -399,8 +401,33 @@ def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
     assert not shortest_run(scope + "+".join(it.name for it in planned_repairs(BUGS["stale-end"])))
 
 
-def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
+def test_the_plan_has_each_tried_fix_after_those_that_it_needs_with_an_entry_that_works(capsys):
     assert run(["findings", "--plan"]) == 0
+    text = capsys.readouterr().out
+    assert run(["findings", "--plan", "--format", "json"]) == 0
+    tried = json.loads(capsys.readouterr().out)["tried"]
+    order = [fix["bug"] for fix in tried]
+    declared = read_fixes(re.findall(r'Entry +"(.*)"', text), Path())
+
+    assert re.findall(r"(?m)^\d+\. ([\w-]+)$", text) == order
+    assert sorted(order) == sorted(name for name, bug in BUGS.items() if bug.tried)
+    assert all({*fix["after"]} <= {*order[:at]} for at, fix in enumerate(tried))
+    assert list(declared.bugs) == [fix["bug"] for fix in tried if not fix["is_partial"]]
+    assert not declared.changes
+    assert "--plan --all" not in declared.advice()
+
+
+@pytest.mark.parametrize(
+    ("entry", "said"),
+    [("blank-primary:tried", "leaves a part"), ("late-move:tried", 'write "late-move:own"')],
+)
+def test_a_bug_that_no_tried_fix_closes_cannot_be_declared_as_tried(entry, said):
+    with pytest.raises(CommandError, match=said):
+        read_fixes([entry], Path())
+
+
+def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
+    assert run(["findings", "--plan", "--all"]) == 0
     paragraphs = capsys.readouterr().out.split("\n\n")
     assert run(["findings", "--plan", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)

@@ -37,7 +37,7 @@ NUMBERED = rf"(\d+)\. {NAME}"
 PLAN = {
     name: int(number) for number, name in re.findall(f"(?m)^{NUMBERED}", "\n".join(plan_lines()))
 }
-"""The steps as `findings --plan` prints them. Everything else is compared with these."""
+"""The steps as `findings --plan --all` prints them. Everything else is compared with these."""
 
 
 def assert_in_order(names):

@@ -1,26 +1,21 @@
-"""What the reports say of each step of the advised order is what its comparison finds.
+"""The steps of the repairs, and each option A, do in the model what the reports say.
 
 `RESULTS` has the recorded result of each step, by all changes up to it. `CASES` maps each way to
 trigger a bug to its scope. A bug's name stands for its option A, which is often in no step.
 All of this is about the release on which the plan was found.
 """
 
-import json
 import re
 import tomllib
-from dataclasses import replace
-from itertools import combinations
 
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
 from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
-    OMISSIONS,
     PLAN_RELEASE,
     step_of,
 )
@@ -51,13 +46,10 @@ from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings
 from malachi_model.checker.model.scopes.fix_trial import FixTrial
 from malachi_model.checker.report.malachi.bugs.bug_overview import facts_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
-from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.known_bugs import findings_fixes
 from malachi_model.reference import local_fixes
 from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT
-from tests.support.outputs.schemas import validator
 
 RESULTS, HARMFUL_RUNS = recorded()
 UNFIXED = planned_rules(())
@@ -80,40 +72,15 @@ def comparison_for(change, before=()):
 
 @pytest.mark.slow
 @each_step
-def test_a_step_closes_its_bugs_and_does_in_the_stored_runs_what_the_record_says(step):
-    result = RESULTS[step.after]
-    earlier_and_own = [bug for each in FIX_ORDER[: step.number] for bug in each.closes]
+def test_a_step_closes_its_bugs_and_adds_only_the_recorded_harm_to_the_stored_runs(step):
+    cases = [case for bug in step.fixed for case in cases_of(BUGS[bug], PLAN_RELEASE)]
+    comparison = Comparison(planned_rules(step.before), planned_rules(step.after))
 
-    assert fix_steps.replay_step(step, result, HARMFUL_RUNS) == result
-    assert {case for bug in earlier_and_own for case in cases_of(BUGS[bug], PLAN_RELEASE)} <= set(
-        result.closes
-    )
+    for name in HARMFUL_RUNS:
+        comparison.try_script(script_named(name))
 
-
-@pytest.mark.slow
-@pytest.mark.long
-@each_step
-def test_the_record_of_a_step_is_for_the_present_rules(step):
-    command = "malachi-model findings --fixes --out checker/generated"
-
-    assert fix_steps.is_current(step, RESULTS[step.after]), f"run `{command}`"
-
-
-@pytest.mark.slow
-def test_an_edit_of_a_repair_outdates_only_the_steps_that_have_it(monkeypatch):
-    own = step_of(BUGS["late-removal"])
-    steps = FIX_ORDER[own.number - 2], own
-    source = fix_steps.current_sources()["repairs.py"]
-
-    def hashes(text):
-        monkeypatch.setattr(fix_steps, "current_sources", lambda: {"repairs.py": text})
-        return [fix_steps.rules_hash(step) for step in steps]
-
-    old, new = hashes(source), hashes(source.replace(b"copy.move <= move", b"copy.move < move"))
-
-    assert old[0] == new[0]
-    assert old[1] != new[1]
-    assert hashes(b"# a comment\n" + source) == old
+    assert {*fix_check.closed_cases(comparison.after, cases)} == {*cases}
+    assert {run.harm for run in comparison.worse} == RESULTS[step.after].harms.keys()
 
 
 @pytest.mark.slow
@@ -159,18 +126,6 @@ def test_the_prefixes_have_every_interleaving():
     assert all(steps[:-1] in runs for steps in runs if steps[:-1])
 
 
-@pytest.mark.slow
-def test_the_short_search_finds_the_harm_of_a_half_done_sweep(monkeypatch):
-    """Option A of counter-off-edge loses a record if one of retention's deletions is lost."""
-    monkeypatch.setattr(fix_check, "STARTS", fix_check.STARTS[:1])
-    comparison = comparison_for("counter-off-edge")
-
-    comparison.try_short_runs()
-
-    lost = next(run for run in comparison.worse if run.harm is Harm.LOSS)
-    assert "delete_segment is lost" in "; ".join(comparison.shrink(lost).steps)
-
-
 @pytest.mark.long
 def test_guided_runs_go_back_to_the_steps_that_a_fix_changes():
     trial = Trial(0, arranged=list(CASES).index("F83"))
@@ -182,64 +137,6 @@ def test_guided_runs_go_back_to_the_steps_that_a_fix_changes():
     assert places[0].lead == ("restart",)
     assert not FixWatcher(unchanged).watch(trial).places
     assert not unchanged.worse
-
-
-@pytest.mark.slow
-def test_a_step_that_does_harm_is_recorded_with_a_run_that_shows_it(monkeypatch):
-    for name, value in {"CASES": {"F83": CASES["F83"]}, "RANDOM_RUNS": 1, "GUIDED_RUNS": 0}.items():
-        monkeypatch.setattr(fix_steps, name, value)
-    monkeypatch.setattr(fix_check, "STARTS", ())
-    step = replace(FIX_ORDER[0], changes=("low-horizon",))
-
-    result = fix_steps.compare_step(step, ())
-
-    assert list(result.harms) == [Harm.OUTAGE]
-    assert "got WORSE" in trials_in_words(result)
-    assert fix_steps.replay_step(step, result, ()) == result
-
-
-@pytest.mark.slow
-def test_a_run_that_another_step_has_just_found_is_tried_with_its_prefixes(monkeypatch):
-    """Before the fix of late-removal, that of first-source makes a prefix of a stored run worse."""
-    in_order = step_of(BUGS["first-source"])
-    too_early = replace(in_order, before=step_of(BUGS["late-removal"]).before)
-    moves = [run for run in HARMFUL_RUNS if "replaces b3 by b2" in run]
-    monkeypatch.setattr(fix_steps, "recorded", lambda: recorded()._replace(harmful_runs=()))
-
-    assert fix_steps.replay_step(too_early, RESULTS[in_order.after], moves).harms
-    assert not fix_steps.replay_step(in_order, RESULTS[in_order.after], moves).harms
-
-
-@pytest.mark.slow
-@pytest.mark.long_except("6")
-@pytest.mark.parametrize("size", range(1, 7))
-def test_each_part_of_the_third_step_that_closes_a_leading_bug_makes_a_run_worse(size):
-    step = step_of(BUGS["expired-range"])
-    cases = [*cases_of(BUGS["expired-range"]), *cases_of(BUGS["refused-command"])]
-
-    for part in map(frozenset, combinations(step.changes, size)):
-        runs = [OMISSIONS[change].run for change in step.changes if change not in part]
-        assert set(runs) <= set(HARMFUL_RUNS), "`check` has to try them"
-        if not any(fix_steps.forbids_part(step, part, name) for name in runs):
-            assert not fix_check.closed_cases(planned_rules(step.before | part), cases), part
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("compared_steps")
-def test_the_command_shows_and_confirms_why_a_step_is_not_split(capsys, monkeypatch):
-    assert run(["findings", "stale-head", "--fixes"]) == 0
-    assert re.findall("is released without (.*):", capsys.readouterr().out) == list(OMISSIONS)
-
-    monkeypatch.setitem(OMISSIONS, "no-replay", OMISSIONS["keep-edge"])
-    assert run(["findings", "stale-head", "--fixes"]) == 1
-
-
-def test_a_worse_run_is_followed_to_the_step_that_ends_its_harm():
-    """A late binding is applied anyway, but today a replayed command hides that for a while."""
-    step = step_of(BUGS["stale-replay"])
-    late = next(run for run in HARMFUL_RUNS if "bind_topic_policy is late" in run)
-
-    assert fix_steps.step_that_ends(step, late) == step_of(BUGS["late-binding"])
 
 
 def test_a_script_that_the_comparison_never_sees_confirms_the_place_of_open_at_edge():
@@ -332,7 +229,6 @@ def test_the_whole_report_gives_the_place_in_the_order(bug):
     text, step = " ".join(facts_of(bug).values()), step_of(bug)
 
     assert (f"as step {step.number} of" if step else "No step") in text
-    assert ("We compared our model" in text) == bool(step)
     assert not re.search(r"(?i)\b(un)?safe\b", text + bug_report(bug))
 
 
@@ -346,67 +242,3 @@ def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
 
     assert run(command.split()) == 1
     assert "rec-" in capsys.readouterr().out
-
-
-@pytest.fixture
-def compared_steps(monkeypatch):
-    """Give the command the recorded results, and collect the steps that it would compare."""
-    steps = []
-
-    def compare_step(step, _runs):
-        steps.append(step)
-        return RESULTS[step.after]
-
-    monkeypatch.setattr(findings_fixes.output, "cores", lambda: 1)
-    monkeypatch.setattr(fix_steps, "compare_step", compare_step)
-    monkeypatch.setattr(fix_steps, "replay_step", lambda _step, result, _runs: result)
-    return steps
-
-
-@pytest.mark.slow
-def test_the_command_prints_the_step_and_the_run_against_option_a(compared_steps, capsys, golden):
-    assert run(["findings", "counter-off-edge", "--fixes"]) == 0
-
-    printed = capsys.readouterr().out
-    assert compared_steps == [step_of(BUGS["counter-off-edge"])]
-    assert "the copies of rec-c0" in printed
-    golden("findings", printed[printed.index("Option A") :])
-
-
-@pytest.mark.slow
-def test_recording_compares_only_the_outdated_steps(compared_steps, monkeypatch, capsys, tmp_path):
-    monkeypatch.setattr(fix_steps, "is_current", lambda step, _: step != FIX_ORDER[-1])
-
-    assert run(["findings", "--fixes", "--format", "json", "--out", str(tmp_path)]) == 0
-
-    report = json.loads(capsys.readouterr().out)
-    validator("fixes").validate(report)
-    assert compared_steps == [FIX_ORDER[-1]]
-    assert all(fix["is_recommended"] == bool(fix["checks"]) for fix in report["fixes"])
-    assert (tmp_path / "fix_results.json").read_text("utf-8") == recorded().as_text()
-
-
-@pytest.mark.usefixtures("compared_steps")
-@pytest.mark.parametrize(
-    ("change", "said"),
-    [({"closes": ()}, "leaves F85 open"), ({"costs": (Harm.RETENTION,)}, "now adds retention")],
-)
-def test_the_command_fails_if_a_step_differs_from_its_report(change, said, monkeypatch, capsys):
-    monkeypatch.setattr(
-        fix_steps, "replay_step", lambda _, result, _runs: replace(result, **change)
-    )
-
-    assert run(["findings", "late-binding", "--fixes"]) == 1
-    assert said in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(
-    ("given", "code"),
-    [("stale-ring", 5), ("recreated-topic", 5), ("F8", 2), ("nothing", 2), ("--plan", 2)],
-)
-def test_what_has_no_fix_to_check_does_not_pass(given, code):
-    """A bug without a checkable fix exits with 5 (nothing ran).
-
-    What is no bug's name exits with 2.
-    """
-    assert run(["findings", "--fixes", given]) == code
