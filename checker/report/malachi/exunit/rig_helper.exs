@@ -132,10 +132,20 @@ defmodule Findings.Rig do
     Enum.each(names, &start_vm(rig, &1))
 
     names
-    |> Enum.map(&Task.async(fn -> {:ok, _} = on(rig, &1, Application, :ensure_all_started, [:malachi]) end))
-    |> Task.await_many(90_000)
+    |> Enum.map(&Task.async(fn -> boot(rig, &1, 3) end))
+    |> Task.await_many(240_000)
 
     settle(rig)
+  end
+
+  # Up to v0.28.3, nodes that start together can fail to form their Raft group, and have to start again.
+  defp boot(rig, name, tries) do
+    with {:error, reason} <- on(rig, name, Application, :ensure_all_started, [:malachi]) do
+      if tries == 1, do: raise("the node #{name} does not start: #{inspect(reason)}")
+      kill(rig, name)
+      start_vm(rig, name)
+      boot(rig, name, tries - 1)
+    end
   end
 
   defp start_vm(rig, name) do

@@ -1,10 +1,10 @@
-alias Malachi.Cluster.RingTopology
+alias Malachi.Cluster.HashRing
 
 setup do: %{rig: cluster([:a], log_vnodes: 2)}
 
 finding "a topic outlives a reshard whose last write is slow", "that write takes two seconds" do
   # Marking the vnodes as formed also writes the ring, so it has to be over.
-  wait("formed vnodes", fn -> Enum.all?(vnodes(rig), &RingTopology.formed?(topology(rig), &1)) end, 90_000)
+  wait("formed vnodes", fn -> Enum.all?(vnodes(rig), &formed?(topology(rig), &1)) end, 90_000)
   topic = name_for_reshard(rig, true)
   create_topic(rig, topic)
   :ok = produce(rig, topic, "r0")
@@ -25,4 +25,9 @@ finding "a topic outlives a reshard whose last write is slow", "that write takes
   assert eventually(:ok, fn -> lookup(rig, topic) end, 40_000) == :ok
 end
 
-defp vnodes(rig), do: for({id, _} <- RingTopology.seeds(topology(rig)), do: id)
+defp vnodes(rig), do: HashRing.vnode_ids(ring(rig))
+
+# v0.28.3 has no such marks.
+defp formed?(%module{} = topology, id) do
+  not function_exported?(Code.ensure_loaded!(module), :formed?, 2) or module.formed?(topology, id)
+end

@@ -3,7 +3,9 @@ alias Malachi.Cluster.{LeaseHolder, MembershipServer}
 setup do: %{rig: cluster([:a, :b, :c], log_vnodes: 2)}
 
 finding "a topic takes writes after the node that was moving it has stopped", "gossip has spread the split" do
-  holder = wait("a lease", fn -> Enum.find(rig.names, &on(rig, &1, LeaseHolder, :leader?, [Malachi.LogLeaseHolder])) end)
+  holder =
+    wait("a lease", fn -> Enum.find(rig.names, &on(rig, &1, LeaseHolder, :leader?, [Malachi.LogLeaseHolder])) end)
+
   others = rig.names -- [holder]
   topic = name_for_reshard(rig, true)
   create_topic(rig, topic)
