@@ -537,12 +537,13 @@ defmodule Findings.Rig do
     end
   end
 
-  @doc "Produces as the guides say: follows the routes, and tries again for ten seconds after any error."
+  @doc "Produces as the guides say: follows the routes, and after an error tries again, up to `:retries` times."
   def produce(rig, topic, value, opts \\ []) do
     {range, opts} = Keyword.pop(opts, :range, 0)
     {via, opts} = Keyword.pop(opts, :via, hd(up(rig)))
+    {retries, opts} = Keyword.pop(opts, :retries, 20)
 
-    retry(fn ->
+    retry(retries, fn ->
       name = route(rig, topic, range, via)
 
       with true <- up?(rig, name) || {:error, "node down"}, {:ok, stream} <- open(rig, name, topic, range) do
@@ -590,10 +591,10 @@ defmodule Findings.Rig do
   @doc "What a test asserts on: the records, the last error, and how many offsets were reported as expired."
   def seen(reader), do: {reader.got, reader.error, reader.expired}
 
-  defp retry(attempt, left \\ 20) do
+  defp retry(left, attempt) do
     with {:error, _} when left > 0 <- attempt.() do
       Process.sleep(500)
-      retry(attempt, left - 1)
+      retry(left - 1, attempt)
     end
   end
 end

@@ -23,9 +23,11 @@ finding "a topic takes writes after the node that was moving it has stopped", "g
     resume(rig, name, :membership)
   end
 
-  # Each try lasts up to ten seconds, and the lease ends after fifteen.
-  Enum.any?(1..6, fn _ -> produce(rig, topic, "r0") == :ok end)
-  assert produce(rig, topic, "r1") == :ok
+  # The lease ends after fifteen seconds. A try can take several, so they are bounded by time.
+  deadline = System.monotonic_time(:second) + 60
+  over? = fn -> System.monotonic_time(:second) > deadline end
+  wait("a minute", fn -> produce(rig, topic, "r0", retries: 1) == :ok or over?.() end, 120_000)
+  assert produce(rig, topic, "r1", retries: 2) == :ok
 end
 
 defp pending?(rig, name), do: MembershipServer.topology(server(rig, name, :membership)).pending
