@@ -184,7 +184,7 @@ def _limits(outcome: Outcome) -> Iterator[str]:
             yield f"Random runs leave out {listed(left_out)}."
     if outcome.failure and outcome.request.base is None:
         yield "Only --base can show that your main branch lacks this violation."
-    if unused:
+    if unused and not outcome.request.schedules:
         yield f"No run has made these moves: {', '.join(unused)}."
     yield f"Not exercised: {listed(NEVER_RUN)}."
     if outcome.unsupported:

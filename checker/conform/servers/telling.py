@@ -118,8 +118,14 @@ def story_lines(history: History, violation: Violation) -> Iterator[str]:
     for segment in violation.audit:
         yield f"In the end, {segment_text(segment)}."
         for node, records in sorted(segment.copies.items()):
-            held = [f"{value} at {offset}" for offset, value in records.items()]
-            yield f"       {node} has {listed(held or ['an empty copy'])}"
+            held = [_record_text(segment, *it) for it in records.items()]
+            holder = node if node in segment.replicas else f"{node}, which is no replica,"
+            yield f"       {holder} has {listed(held or ['an empty copy'])}"
+
+
+def _record_text(segment: Segment, offset: int, value: str) -> str:
+    is_cut_off = segment.end is not None and offset >= segment.end
+    return f"{value} at {offset}{' (beyond the seal)' if is_cut_off else ''}"
 
 
 def diagram_of(history: History, violation: Violation) -> SequenceDiagram:

@@ -97,7 +97,7 @@ class Bench(ExitStack):
 
 
 class Shrinking:
-    """Shortens a failing trial, as long as it has a new violation of the same invariant."""
+    """Shortens a failing trial, as long as its first new violation is of the same invariant."""
 
     def __init__(self, bench: Bench, trial: Trial) -> None:
         self._bench, self._best = bench, trial
@@ -126,7 +126,6 @@ class Shrinking:
         if all(it.invariant != self._invariant for it in run.violations):
             return False
         trial = self._bench.judge(run)
-        trial.new.sort(key=lambda violation: violation.invariant != self._invariant)
         if not trial.new or trial.new[0].invariant != self._invariant:
             return False
         self._best = trial
