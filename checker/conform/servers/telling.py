@@ -29,7 +29,8 @@ def steps_of(history: History, violation: Violation) -> tuple[ShownStep, ...]:
     """Return the moves of a traced run, each with what followed, up to a violation."""
     events = history.events
     first = next(at for at, event in enumerate(events) if event["kind"] in {"move", "rest"})
-    last = next(at for at, event in enumerate(events) if event.get("harm") == violation.harm)
+    # An earlier violation with the same words may have been excused.
+    last = events.index({"kind": "violation", "time": violation.time, "harm": violation.harm})
     arrivals = Counter(event["label"] for event in events[:last] if event["kind"] == "message")
     requests = {event["id"]: event for event in events if event["kind"] == "request"}
     steps: list[ShownStep] = []
