@@ -50,7 +50,9 @@ KEPT_IN_FILE = {
 """The names that stay, by the name of their file. Those without a comment are released."""
 
 # Parsing every file would take many times as long as these patterns do.
-TEXT = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'|#[^\n]*', re.DOTALL)
+TEXT = re.compile(
+    r'""".*?"""|\'{3}.*?\'{3}|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'|#[^\n]*', re.DOTALL
+)
 USE = re.compile(
     r"""
     ^[ ]*from[ ]\S+[ ]import[ ](?:\([^)]*\)|.*)  # an import
