@@ -18,6 +18,7 @@ import re
 import select
 import signal
 import sysconfig
+import threading
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
@@ -54,8 +55,12 @@ class StopGuard:
                     _guard(command, source)
                 os._exit(0)
             self._pipe = sink
-            for number in signals:
-                faulthandler.register(number, sink, chain=True)
+            # `faulthandler` gives the thread that calls it a small stack for all signal handlers.
+            # Several signals at once would overflow that, so it must not be the main thread.
+            registering = threading.Thread(target=_register, args=(signals, sink))
+            with suppress(RuntimeError):  # there is no thread to be had
+                registering.start()
+                registering.join()
             os.register_at_fork(after_in_child=self._disconnect)  # the command ends its workers
             atexit.register(self._stop, guard)
         os.close(source)
@@ -79,6 +84,11 @@ class StopGuard:
         self._disconnect()
         with suppress(ChildProcessError):
             os.waitpid(guard, 0)
+
+
+def _register(signals: Collection[signal.Signals], sink: int) -> None:
+    for number in signals:
+        faulthandler.register(number, sink, chain=True)
 
 
 def _guard(command: int, pipe: int) -> None:
