@@ -94,7 +94,10 @@ def test_two_good_replicas_do_not_hide_a_store_that_saves_nothing(live, tmp_path
     code, printed = live(f'conform live --serve --program "b2={command}"')
 
     assert code == Exit.BROKEN, printed
-    assert "FAIL: the store b2: after a kill, it has lost" in printed.out
+    # In a rare run the clients lose a record too, and then that leads the verdict.
+    items = {item["name"]: item for item in json.loads(printed.out)["conclusion"]["items"]}
+    assert items["the store b2"]["status"] == "failed", printed.out
+    assert items["the store b2"]["reason"].startswith("after a kill, it has lost")
 
 
 @pytest.mark.long
