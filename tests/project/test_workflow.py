@@ -25,6 +25,7 @@ from testbed.elixir import write_checkout
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
 GUIDE = (ROOT / "docs/guides/check-malachi-in-ci.md").read_text("utf-8")
+PAGE_OF_FIXES = (ROOT / "docs/reference/fixes.md").read_text("utf-8")
 INIT = "conform init --lang elixir"
 OUTSIDE_THE_BROKER = (
     "malachi-model findings --exunit test/holes",
@@ -55,13 +56,16 @@ def test_the_readme_the_guide_and_its_ci_step_have_the_commands_that_init_prints
 
     choice, _, *printed = capsys.readouterr().out.splitlines()
     commands = "".join(f"{line.strip()}\n" for line in printed)
-    (step,) = yaml.safe_load(re.search(r"(?s)```yaml\n(.*?)```", GUIDE)[1])
+    python, step = yaml.safe_load(re.search(r"(?s)```yaml\n(.*?)```", GUIDE)[1])
+    version = (ROOT / ".python-version").read_text("utf-8").strip()
+    assert python["with"] == {"python-version": version}
+    assert f"python{version} -m venv" in step["run"]
     assert step["run"].endswith(commands)
     assert "_build" not in step["run"], "Malachi's CI caches that folder"
     for page in (README, GUIDE):
         assert f"`malachi-model {INIT}`" in page
         assert f"```sh\n{commands}```" in page
-    assert "\n".join(OUTSIDE_THE_BROKER) in GUIDE
+    assert "\n".join(OUTSIDE_THE_BROKER) in PAGE_OF_FIXES
     assert 'protocol = "today"' in choice
     assert tomllib.loads((checkout / CONFIG).read_text())["protocol"] == "today"
 
