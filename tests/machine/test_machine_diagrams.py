@@ -76,7 +76,7 @@ def test_a_step_names_who_acts_and_has_its_arrows(budget, names, text, arrows):
 
 
 @pytest.mark.slow
-def test_out_draws_the_race_that_the_readme_shows(tmp_path, monkeypatch, capsys):
+def test_out_draws_the_race_that_the_guide_shows(tmp_path, monkeypatch, capsys):
     """After a change of the drawing, copy the SVG that this test writes to diagrams/race.svg."""
     monkeypatch.chdir(tmp_path)
     Path("race.py").write_text(SEAL_AT_COUNTER, "utf-8")
@@ -92,7 +92,7 @@ def test_out_draws_the_race_that_the_readme_shows(tmp_path, monkeypatch, capsys)
     assert faults_of(mermaid) == []
     assert mermaid == Path(f"again/{stem}.mmd").read_text("utf-8")
     assert Path(f"found/{stem}.svg").read_bytes() == (ROOT / "diagrams/race.svg").read_bytes()
-    assert "(diagrams/race.svg)" in (ROOT / "README.md").read_text("utf-8")
+    assert "/diagrams/race.svg)" in (ROOT / "docs/guides/search-a-budget.md").read_text("utf-8")
 
 
 FENCE_ALL = """

@@ -318,7 +318,7 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
     (workflows / "steps.yml").write_text(yaml.safe_dump(steps, sort_keys=False), "utf-8")
     page = "".join(each.read_text("utf-8") for each in sorted((ROOT / "docs").rglob("*.md")))
     shown = re.findall(r"^```yaml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    for number, text in enumerate(block for block in shown if block.startswith("- run:")):
+    for number, text in enumerate(block for block in shown if block.startswith("- ")):
         job = {"runs-on": "ubuntu-latest", "steps": yaml.safe_load(text)}
         workflow = yaml.safe_dump({"on": "push", "jobs": {"all": job}})
         (workflows / f"shown-{number}.yml").write_text(workflow, "utf-8")

@@ -35,8 +35,8 @@ def test_the_front_has_at_most_twelve_pages_and_20_000_words():
     assert sum(len(page.read_text("utf-8").split()) for page in FRONT) <= 20_000
 
 
-def test_the_readme_has_at_most_1_400_words():
-    assert len((ROOT / "README.md").read_text("utf-8").split()) <= 1_400
+def test_the_readme_has_at_most_900_words():
+    assert len((ROOT / "README.md").read_text("utf-8").split()) <= 900
 
 
 @pytest.mark.parametrize("page", FRONT, ids=lambda page: page.stem)
@@ -56,17 +56,14 @@ def test_an_older_model_or_an_id_is_found(text, found):
     assert strangers_in(text) == found
 
 
-def test_the_front_has_one_table_of_guarantees():
-    columns = "| documented | today | repaired |"
-
-    assert [page.name for page in FRONT if columns in page.read_text("utf-8")] == ["README.md"]
+def test_the_front_shows_how_to_test_the_servers_and_a_frontend():
+    assert {"servers", "check-malachi-in-ci", "test-a-frontend"} <= {page.stem for page in FRONT}
 
 
 def test_the_glossary_has_the_terms_of_the_readme():
     defined = {word for word, _ in glossary.concepts()}
     readme = (ROOT / "README.md").read_text("utf-8")
     italic = {term.lower().removesuffix("s") for term in glossary.ITALIC.findall(readme)}
-    explained_in_place = {"held", "target"}
 
-    assert italic - explained_in_place <= defined
+    assert italic <= defined
     assert {"machine", "action", "budget", "walk", "at rest", "contract", "fair"} <= defined

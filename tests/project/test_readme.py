@@ -24,12 +24,14 @@ README = (ROOT / "README.md").read_text("utf-8")
 PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
 USES = dict(re.findall(r"(?m)^\| \[(.+?)\]\S+ \| `malachi-model (.+?)`", README))
 """The arguments for each use in the first table. `test_docs.py` runs the console blocks."""
+INSTALL = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1]
+PERFORMANCE = (ROOT / "docs" / "performance.md").read_text("utf-8")
 
 
 @pytest.mark.long
 def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     """The dependencies are this environment's, so the test needs no network."""
-    script = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1].replace("URL", ROOT.as_uri())
+    script = INSTALL.replace("pip install .", f"pip install git+{ROOT.as_uri()}")
     offline = {"PIP_NO_DEPS": "1", "PIP_NO_BUILD_ISOLATION": "0", "PIP_IGNORE_INSTALLED": "1"}
     offline["PIP_COMPILE"] = "0"  # Python compiles the few modules that the command imports
     found = "python -c 'import malachi_model.spec as each; print(each.__file__)'"
@@ -45,6 +47,26 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
 
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
+
+
+def test_without_our_python_nothing_is_installed_and_the_readme_says_how_to_get_it(tmp_path):
+    version = (ROOT / ".python-version").read_text("utf-8").strip()
+    pip = tmp_path / "pip"
+    pip.write_text("#!/bin/sh\necho installed", "utf-8")
+    pip.chmod(0o755)
+
+    done = subprocess.run(
+        ["/bin/sh", "-c", INSTALL],
+        cwd=tmp_path,
+        env={"PATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode != 0
+    assert done.stdout.endswith(f"uv python install {version}\n")
+    assert list(tmp_path.iterdir()) == [pip]
 
 
 def test_the_readme_quotes_the_machine_as_it_is() -> None:
@@ -63,7 +85,7 @@ def test_the_command_for_reading_leads_to_the_code_and_the_rules(capsys) -> None
 def test_the_command_for_testing_writes_an_adapter(tmp_path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(tmp_path)
 
-    assert run(USES["test an implementation"].split()) == Exit.OK
+    assert run(USES["test your own frontend"].split()) == Exit.OK
 
     assert (tmp_path / "my-frontend/adapter.py").is_file()
     assert "malachi-model conform run" in capsys.readouterr().out
@@ -102,19 +124,20 @@ def test_a_stale_count_is_corrected_and_a_reworded_one_is_noticed() -> None:
         with_counts("all 3 bugs", phrases)
 
 
-def test_the_table_of_reproduced_bugs_has_only_such_bugs() -> None:
-    names = re.findall(r"(?m)^\| `([\w-]+)` \|", README)
+def test_the_bug_of_the_readme_has_shown_on_real_nodes() -> None:
+    (name,) = re.findall(r"In `([\w-]+)`,", README)
 
-    assert [OPEN_BUGS[name].evidence for name in names] == ["real nodes"] * 3
+    assert OPEN_BUGS[name].evidence == "real nodes"
 
 
-def test_the_readme_repeats_the_blind_trials_as_their_page_has_them() -> None:
-    page = (ROOT / "docs" / "performance.md").read_text("utf-8")
-    rows = re.findall(r"(?m)^\| (\d+) (harmful|correct) \| \*\*(\d+)", page)
+@pytest.mark.parametrize("command", ["servers"])
+def test_the_readme_counts_the_old_bugs_as_their_table_has_them(command: str) -> None:
+    """A row begins with the commit of a fix, and ends with "none" if its bug was missed."""
+    section = PERFORMANCE.partition(f"## What `conform {command}` finds")[2].partition("\n## ")[0]
+    results = re.findall(r"(?m)^\| [0-9a-f]{8} \|.* \| (.+) \|$", section)
+    caught = len(results) - results.count("none")
 
-    assert len(rows) == 2
-    for total, kind, broken in rows:
-        assert f"{broken} of {total} {kind} ones" in README
+    assert f"{caught} of {len(results)}](docs/performance.md#what-conform-{command}-" in README
 
 
 def test_the_readme_leads_to_the_ten_limits() -> None:
@@ -153,8 +176,7 @@ def test_what_takes_long_says_how_long_in_its_help(
 
 
 def test_the_readme_repeats_the_comparison_with_tlc_as_its_page_has_it() -> None:
-    page = (ROOT / "docs" / "performance.md").read_text("utf-8")
-    ((version, ratio),) = re.findall(r"(?m)^\| (TLC [\d.]+) .* \*\*(\d+)\*\* \|$", page)
+    ((version, ratio),) = re.findall(r"(?m)^\| (TLC [\d.]+) .* \*\*(\d+)\*\* \|$", PERFORMANCE)
 
     assert f"[{version}]" in README
     assert f"{ratio} times our CPU time" in README

@@ -64,7 +64,8 @@ def test_the_readme_the_guide_and_its_ci_step_have_the_commands_that_init_prints
     assert "_build" not in step["run"], "Malachi's CI caches that folder"
     for page in (README, GUIDE):
         assert f"`malachi-model {INIT}`" in page
-        assert f"```sh\n{commands}```" in page
+    assert f"`{WORKFLOW[-1]}`" in README
+    assert f"```sh\n{commands}```" in GUIDE
     assert "\n".join(OUTSIDE_THE_BROKER) in PAGE_OF_FIXES
     assert 'protocol = "today"' in choice
     assert tomllib.loads((checkout / CONFIG).read_text())["protocol"] == "today"

@@ -15,6 +15,7 @@ ROOT = Path(__file__).resolve().parents[3]
 PHRASES = {
     "README.md": (
         "[{bugs} open bugs]",
+        "of which {losses} lose",
         "We reproduced {every[real nodes]} on whole",
         "found {every[read]} by reading",
     ),

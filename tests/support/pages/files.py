@@ -18,7 +18,7 @@ FILES = {
     "docs/reference/broker-map.md": broker_page.page,
     "docs/reference/checked.md": checked_page.page,
 }
-SEARCHED_FILES = {"README.md": machine_table.readme, machine_table.PAGE: machine_table.page}
+SEARCHED_FILES = {machine_table.PAGE: machine_table.page}
 """These have no record to be derived from, so writing them searches the machine."""
 
 

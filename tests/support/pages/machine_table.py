@@ -1,7 +1,6 @@
-"""Writes the README's table of the machine's invariants, and the page with each cell's commands."""
+"""Writes the page with the table of the machine's invariants, and each cell's commands."""
 
 import inspect
-import re
 from pathlib import Path
 
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -17,14 +16,12 @@ from tests.support.pages.machine_verdicts import (
 
 HERE = Path(__file__).parent
 PAGE = "docs/reference/verdicts.md"
-TABLE = re.compile(r"(?m)^\| invariant .*\n(?:\|.*\n)+")
-COVERAGE = re.compile(r"(?m)^In those budgets, .*$")
 NUMBERS = ("no", "one", "two", "three", "four", "five")
 REPLACED = (
     *("consumer_catches_up", "produce_succeeds", "owed_roll_blocks_nothing"),
     *("sealed_records_are_held", "new_record_is_read"),
 )
-"""The invariants at rest that only the page has. In the README, liveness takes their place."""
+"""The invariants at rest that have only commands. In the table, liveness takes their place."""
 ROWS = [name for name in INVARIANTS if name not in REPLACED]
 
 
@@ -34,7 +31,7 @@ def sentence_of(invariant):
 
 
 def cell_text(verdict):
-    """Return a verdict as the README gives it."""
+    """Return a verdict as the table gives it."""
     return "violated" if verdict.violation else "held"
 
 
@@ -56,7 +53,7 @@ def _brokers(most, verb):
 
 
 def coverage():
-    """Return the README's paragraph on what its table covers."""
+    """Return the paragraph on what the table covers."""
     live = [name for name in ROWS if name in LIVENESS]
     assert ROWS[-len(live) :] == live, "the rows of liveness come last"
     of_safety = {extent_of(name) for name in ROWS if name not in live}
@@ -64,19 +61,17 @@ def coverage():
     assert len(of_safety) == len(of_liveness) == 1, "the rows of a kind need alike budgets"
     return (
         f"In those budgets, {min(of_safety)}. The last {NUMBERS[len(live)]} rows cover less:"
-        f" [the timers are fair](spec/machine.md#liveness), {min(of_liveness)}."
+        f" [the timers are fair](../../spec/machine.md#liveness), {min(of_liveness)}."
     )
 
 
-def readme():
-    """Return the text of the README, with the table and its coverage as they are now."""
+def table():
+    """Return the verdict on each main invariant in each protocol."""
     rows = [["invariant", *SCOPE_NAMES], ["---"] * (len(SCOPE_NAMES) + 1)]
     for name in ROWS:
         cells = (cell_text(verdict_on(name, protocol, budgets())) for protocol in SCOPE_NAMES)
-        rows.append([f"{sentence_of(name)} ([commands]({PAGE}#{name}))", *cells])
-    table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
-    before, after = TABLE.split((HERE.parents[2] / "README.md").read_text("utf-8"))
-    return COVERAGE.sub(coverage(), before) + table + after
+        rows.append([f"{sentence_of(name)} ([commands](#{name}))", *cells])
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
 def results_of(verdict):
@@ -90,7 +85,9 @@ def results_of(verdict):
 
 def section_of(invariant):
     """Return the commands of one row."""
-    lines = [f"### {invariant}", "", sentence_of(invariant), ""]
+    lines = [f"### {invariant}", ""]
+    if invariant not in ROWS:
+        lines += [sentence_of(invariant), ""]
     lines += ["| protocol | result | command |", "| --- | --- | --- |"]
     for protocol in SCOPE_NAMES:
         for words, found in results_of(verdict_on(invariant, protocol, budgets())):
@@ -102,6 +99,8 @@ def page():
     """Return the text of `PAGE`."""
     template = (HERE / "verdicts.md.in").read_text("utf-8")
     return template.format(
+        coverage=coverage(),
+        table=table(),
         sections="\n\n".join(map(section_of, INVARIANTS)),
         budgets="\n".join(f"- `{budget}`" for budget in budgets()),
     )

@@ -1,4 +1,4 @@
-"""The README's table is what the machine says, and each cell's commands repeat it."""
+"""The table of verdicts is what the machine says, and each cell's commands repeat it."""
 
 import re
 
@@ -8,7 +8,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from tests.support.pages.files import ROOT, SEARCHED_FILES
 from tests.support.pages.guarantee_evidence import ROWS as GUARANTEE_ROWS
-from tests.support.pages.machine_table import PAGE, ROWS, TABLE, cell_text, coverage, sentence_of
+from tests.support.pages.machine_table import PAGE, ROWS, cell_text, coverage, sentence_of
 from tests.support.pages.machine_verdicts import (
     LISTED,
     SCOPE_NAMES,
@@ -25,6 +25,7 @@ COMMANDS = [
     for row in re.findall(r"(?m)^\| (\w+) \| (.+) \| `(?:malachi-model|pytest) (.+)` \|$", section)
 ]
 """The page's rows: the invariant, the protocol, the result, and the command's arguments."""
+TABLE = [row.split(" | ") for row in re.findall(r"(?m)^\| (.+\[commands].+) \|$", TEXT)]
 SAMPLED = "consumer_catches_up"
 
 
@@ -38,20 +39,25 @@ def test_the_page_lists_each_budget():
     assert re.findall(r"(?m)^- `(.+)`$", TEXT) == budgets(), ADVICE
 
 
-def test_the_readme_claims_the_faults_and_replicas_that_its_budgets_have(monkeypatch):
-    assert coverage() in (ROOT / "README.md").read_text("utf-8"), ADVICE
+def test_the_page_claims_the_faults_and_replicas_that_its_budgets_have(monkeypatch):
+    assert coverage() in TEXT, ADVICE
     assert coverage().endswith("no broker pauses.")
 
     monkeypatch.setitem(LISTED, "budgets", [f"{LISTED['fair']},replicas=2"])
     assert "two or three replicas" in coverage()
 
 
-def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_commands():
-    rows = TABLE.search((ROOT / "README.md").read_text("utf-8"))[0].splitlines()[2:]
+def test_the_readme_counts_the_violations_in_the_table():
+    readme = (ROOT / "README.md").read_text("utf-8")
+    _, _, today, repaired = (column.count("violated") for column in zip(*TABLE, strict=True))
 
-    assert len(rows) == len(ROWS), ADVICE
-    for invariant, row in zip(ROWS, rows, strict=True):
-        words, *cells = row.strip("| ").split(" | ")
+    assert f"[{len(TABLE)} main properties]" in readme
+    assert re.findall(r"violates (\d+)", readme) == [str(today), str(repaired)]
+
+
+def test_the_table_has_each_invariant_in_its_own_words_with_the_results_of_its_commands():
+    assert len(TABLE) == len(ROWS), ADVICE
+    for invariant, (words, *cells) in zip(ROWS, TABLE, strict=True):
         assert words.startswith(sentence_of(invariant)), ADVICE
         for protocol, cell in zip(SCOPE_NAMES, cells, strict=True):
             commands = {
@@ -113,7 +119,7 @@ def test_neither_a_passing_budget_nor_an_earlier_violation_hides_a_violation():
         ("produce_succeeds", "produce=1,stop=1,replicas=1"),
     ],
 )
-def test_fewer_replicas_have_the_harms_that_the_readme_names(invariant, budget):
+def test_fewer_replicas_have_the_harms_that_the_page_names(invariant, budget):
     assert cell_text(verdict_on(invariant, "repaired", [budget])) == "violated"
 
 

@@ -49,11 +49,11 @@ def explore(monkeypatch, capsys):
 
 @pytest.fixture
 def race(tmp_path, monkeypatch):
-    """The README's program."""
+    """The manual's program."""
     monkeypatch.setattr(sys, "path", [*sys.path])
-    readme = (ROOT / "README.md").read_text("utf-8")
+    guide = (ROOT / "docs/guides/search-a-budget.md").read_text("utf-8")
     path = tmp_path / "race.py"
-    path.write_text(re.search(r"`race.py`:\s+```python\n(.*?)```", readme, re.DOTALL)[1])
+    path.write_text(re.search(r"`race.py`:\s+```python\n(.*?)```", guide, re.DOTALL)[1])
     yield path
     PROGRAMS.clear()
 
