@@ -12,7 +12,7 @@ from malachi_model.checker.conform.transport.channel import (
     StrayOutputError,
 )
 from malachi_model.checker.conform.transport.messages import Limits, Welcome
-from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError, StartError
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.verdicts import (
@@ -33,6 +33,8 @@ def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
     """Start the adapter if needed, and return its `Welcome`. Raises StartError or WelcomeError."""
     try:
         return bench.welcome()
+    except OutOfDateError:
+        raise
     except StartError:
         refuse_role_program(adapter, bench.limits)
         raise
@@ -61,7 +63,7 @@ def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> Co
 def start_error(error: StartError, summary: Summary | None = None) -> CommandError:
     """Return the command error (not a test failure) for an adapter that cannot be started."""
     if summary is None:
-        said, code = f"{error}; no broker was tested", Exit.USAGE
+        said, code = f"{error}; no broker was tested", error.exit_code
     else:
         said, code = f"{summary.interruption}: {error}", conclusion_of(summary).exit_code
     return CommandError(said, code, last_lines(error.complaints))

@@ -35,6 +35,8 @@ def try_first_calls(adapter: AdapterSpec, bench: Bench) -> Item:
     played = run_smoke_test(bench)
     if played.mismatch is None:
         return Passed(name, played.calls, "call")
+    if played.mismatch.outcome == "inconclusive":
+        return Untested(name, played.mismatch.text)
     for line in played.mismatch.lines():
         say(printable(line))
     return Failed(name, summarise(played.mismatch))

@@ -36,7 +36,7 @@ from malachi_model.checker.conform.running.results import (
     empty_results,
     play_selected,
 )
-from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError, StartError
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import (
@@ -103,6 +103,10 @@ def _report_no_start(asked: RunOptions, error: StartError | WelcomeError) -> Exi
     """Write the reports for an adapter that gave no valid welcome. Raises CommandError."""
     _, before, every = _inputs_of(asked)
     summary, stream = empty_results(asked, error, len(asked.select(every)))
+    if isinstance(error, OutOfDateError):
+        summary = replace(summary, unstarted_code=error.exit_code)
+        write_report_files(asked.reports, summary, stream, before)
+        return show_verdict(summary)
     if isinstance(error, StartError):
         write_report_files(asked.reports, summary, stream, before)
         raise start_error(error) from None

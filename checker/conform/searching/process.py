@@ -321,6 +321,9 @@ class Process:
             op, how = str(sent.get("op", sent["type"])), text(heard["kind"], "kind")
             if (op, how) == ("set_brokers", "argument"):  # some languages refuse by raising
                 return {"value": WIRE_OPERATIONS[op].reply.encode(INVALID_ARGUMENT)}
+            if how == messages.UNTRANSLATED:
+                reason = messages.out_of_date_reason(text(heard["message"], "message"))
+                raise FrontendError(Untested(op, reason), self.bench.stderr_tail())
             said = f"it crashed ({how[:60]}): {text(heard['message'], 'message')[:200]}"
             raise FrontendError(Failed(op, said, "fail/crash"), self.bench.stderr_tail())
         if heard["type"] != kind:

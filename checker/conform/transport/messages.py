@@ -44,6 +44,7 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
 )
 from malachi_model.checker.model.malachi.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import REPAIRS
 
@@ -120,6 +121,17 @@ class Welcome:
     token: str = ""
     version: str = ""
     """The version of Malachi that it drives, such as `0.30.0`; empty for a port."""
+    out_of_date: str = ""
+    """Which calls it cannot make or translate, and what to do. Nothing is tested then."""
+
+
+UNTRANSLATED = "adapter"
+"""The kind of a `crash` of the adapter's own code, which says nothing about the frontend."""
+
+
+def out_of_date_reason(said: str) -> str:
+    """Return the reason for a verdict, given an adapter's words on a call that it cannot make."""
+    return f"the adapter is out of date: {printable(said[:1_500])}"
 
 
 def hello_message(limits: Limits) -> Message:
@@ -285,15 +297,17 @@ def read_welcome(message: Message) -> Welcome:
     """Decode a `welcome` message, cutting a long implementation name. Raises MalformedError."""
     if type_of(message) != "welcome":
         raise wrong_value("type", "welcome", message["type"])
-    rest = {"capabilities": {}, "token": "", "version": "", **message}
-    check_fields(rest, *WELCOME, "capabilities", "token", "version")
+    rest = {"capabilities": {}, "token": "", "version": "", "out_of_date": "", **message}
+    check_fields(rest, *WELCOME, "capabilities", "token", "version", "out_of_date")
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
     capabilities = read_capabilities(fields(rest["capabilities"], "capabilities"))
     implementation = found["implementation"][:IMPLEMENTATION]
     token, version = text(rest["token"], "token"), text(rest["version"], "version")
     if version and not VERSION.fullmatch(version):
         raise wrong_value("version", "a version such as 0.30.0", version)
-    return Welcome(implementation, found["ops"], found["level"], capabilities, token, version)
+    misfit = text(rest["out_of_date"], "out_of_date")
+    ops, level = found["ops"], found["level"]
+    return Welcome(implementation, ops, level, capabilities, token, version, misfit)
 
 
 def read_capabilities(terms: dict[str, Term]) -> Capabilities:
@@ -428,7 +442,7 @@ def adapter_schemas() -> dict[str, Schema]:
     return {
         "welcome": message_schema(
             "welcome",
-            {"capabilities": capabilities, "token": name, "version": name},
+            {"capabilities": capabilities, "token": name, "version": name, "out_of_date": name},
             **{each: codec.schema for each, codec in WELCOME.items()},
         ),
         "effect": {"oneOf": effects},

@@ -40,6 +40,7 @@ from malachi_model.checker.model.common.terms import (
     parse_json_line,
     to_json_line,
 )
+from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.job_logs import is_on_github, without_commands
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import (
@@ -296,6 +297,8 @@ FAREWELL_LINES = 20
 class StartError(Exception):
     """Raised when the adapter cannot be started or reached, so nothing could be tested."""
 
+    exit_code = Exit.USAGE
+
     def __init__(self, text: str, complaints: bytes = b"") -> None:
         super().__init__(text, complaints)
         self.complaints = complaints
@@ -303,6 +306,12 @@ class StartError(Exception):
 
     def __str__(self) -> str:
         return str(self.args[0])
+
+
+class OutOfDateError(StartError):
+    """Raised when an adapter says in its welcome that it no longer fits its frontend."""
+
+    exit_code = Exit.UNDETERMINED
 
 
 def spawn(

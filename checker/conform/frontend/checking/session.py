@@ -69,6 +69,7 @@ from malachi_model.checker.conform.frontend.checking.violations import with_spec
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
+from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError
 from malachi_model.checker.conform.transport.reported_state import encode_state, encode_state_text
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
@@ -92,12 +93,15 @@ POSITION: Codec[Position] = codec_of(Position)
 
 
 def greet(channel: Channel, limits: Limits) -> Welcome:
-    """Send `hello` and return the adapter's `Welcome`. Raises ChannelError."""
+    """Send `hello` and return the adapter's `Welcome`. Raises ChannelError, OutOfDateError."""
     received = channel.exchange(messages.hello_message(limits))
     try:
-        return messages.read_welcome(received)
+        welcome = messages.read_welcome(received)
     except MalformedError as error:
         raise ChannelError("error/protocol", f"sent a wrong welcome: {error}") from None
+    if welcome.out_of_date:
+        raise OutOfDateError(messages.out_of_date_reason(welcome.out_of_date))
+    return welcome
 
 
 class AdapterSession:

@@ -356,7 +356,10 @@ class CallChecker:
         is_refusal = kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
         if is_refusal or self._accept_invalid_input():
             return
-        self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {reason[:200]}")
+        if kind == messages.UNTRANSLATED:
+            self._record_mismatch("inconclusive", None, messages.out_of_date_reason(reason))
+        else:
+            self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {reason[:200]}")
 
     def _check_reply(self, observed: object) -> None:
         """Record a mismatch unless this reply is allowed after the call's earlier messages."""

@@ -86,7 +86,8 @@ def _scenarios(summary: Summary) -> Iterator[Item]:
 def _unplayed(summary: Summary) -> Iterator[Untested]:
     """Yield an item if the adapter did not start, the run was interrupted, or it played nothing."""
     if summary.unstarted:
-        yield Untested(counted(summary.unplayed, "scenario"), summary.unstarted, Exit.USAGE)
+        name = counted(summary.unplayed, "scenario")
+        yield Untested(name, summary.unstarted, summary.unstarted_code)
     elif not summary.is_whole:
         yield Untested("the rest of the test", summary.interruption, Exit.UNFINISHED)
     elif not summary.weighed:

@@ -478,6 +478,7 @@ class Summary:
     exports: frozenset[str] = frozenset()
     """The frontend's public functions, if its adapter names them."""
     search: SearchResults = NO_SEARCH
+    unstarted_code: Exit = Exit.USAGE
 
     @property
     def is_today(self) -> bool:

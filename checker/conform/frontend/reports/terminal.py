@@ -180,8 +180,9 @@ def unsupported_lines(summary: Summary) -> Iterator[str]:
     if results:
         number, lacking = len(results), missing_calls_phrase(results)
         yield f"{number:,} unsupported, as the adapter lacks {lacking}"
-    if number := summary.counts.get("inconclusive", 0):
-        yield f"{number:,} inconclusive, as no call was made"
+    notes = [each.result.note for each in summary.weighed if each.result.outcome == "inconclusive"]
+    if notes:
+        yield f"{len(notes):,} inconclusive; the first because {notes[0]}"
 
 
 def untested_lines(summary: Summary) -> tuple[str, ...]:

@@ -179,8 +179,10 @@ class Trial:
             lines=first.lines,
         )
         mismatch = first.mismatch
-        if mismatch is None and not first.calls:
-            return replace(result, note="it makes no call of an open broker")
+        is_undecided = mismatch.outcome == "inconclusive" if mismatch else not first.calls
+        if is_undecided:
+            note = mismatch.text if mismatch else "it makes no call of an open broker"
+            return replace(result, note=note)
         if mismatch is None:
             return replace(
                 result,
