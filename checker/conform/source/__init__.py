@@ -1,0 +1,1 @@
+"""Compares Malachi's source with the release from which our rules were read."""
