@@ -13,11 +13,15 @@ defmodule Scheduler.Loader do
 
     tested =
       for directory <- directories,
-          file <- File.ls!(directory),
+          file <- Enum.sort(File.ls!(directory)),
           Path.extname(file) == ".beam",
           into: %{} do
         {String.to_atom(Path.rootname(file)), String.to_charlist(Path.join(directory, file))}
       end
+
+    # The order of atoms in a map depends on when they were made. Reading each module now makes that
+    # independent of the cache, and of the runs that this VM plays first.
+    for {_module, path} <- Enum.sort(tested), do: :beam_lib.chunks(path, [:debug_info])
 
     copies = Map.new(Calls.copies(), fn {module, copy} -> {copy, :code.which(module)} end)
     :persistent_term.put(__MODULE__, {Map.merge(tested, copies), cache, rules()})
