@@ -292,7 +292,7 @@ def scrubbed_copy(seen: Evidence) -> bool:
 
 @cause
 def dropped_replica(seen: Evidence) -> bool:
-    """A set has lost a holder of the record, and has kept a node whose repair had failed."""
+    """A set has lost a holder of the record, and has kept a node that a scrub left without it."""
     violation, place = seen.violation, seen.place
     if violation.invariant not in {DURABLE, "delivered_is_final"} or place is None:
         return False
@@ -302,7 +302,7 @@ def dropped_replica(seen: Evidence) -> bool:
     holders = {node for node, copy in now.copies.items() if place.offset in copy}
     return any(
         len(after.replicas) < len(command.about.replicas)
-        and after.replicas[-1] in seen.scrubbing_nodes() - holders
+        and after.replicas[-1] in seen.scrubbing_nodes(command.time) - holders
         and holders & {*command.about.replicas} - {*after.replicas, *now.replicas}
         for command in seen.commands()
         for after in command.changed

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from math import inf
 
 from malachi_model.checker.conform.servers.history import (
     Command,
@@ -57,9 +58,9 @@ class Evidence:
         found = (it for it in self.history.events if it.get("label") in labels)
         return [it for it in found if it["time"] <= self.violation.time]
 
-    def scrubbing_nodes(self) -> set[str]:
+    def scrubbing_nodes(self, until: float = inf) -> set[str]:
         """Return the nodes whose scrub has looked for a source, to repair a copy."""
-        return {it["from"] for it in self.messages("verify_segment")}
+        return {it["from"] for it in self.messages("verify_segment") if it["time"] <= until}
 
     def has_move(self, *names: str) -> bool:
         """Return whether there has been a move of one of these kinds."""

@@ -217,6 +217,7 @@ CASES = {
     "scrubbed-copy": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2)), SCRUB], ["scrubbed-copy"]),
     "dropped-replica": (UNLISTED, [SCRUB, relisting("n3", "n2")], ["dropped-replica"]),
     "no repair has failed": (UNLISTED, [relisting("n3", "n2")], []),
+    "the scrub came later": (UNLISTED, [relisting("n3", "n2"), SCRUB], []),
     "the failed copy is not last": (UNLISTED, [SCRUB, relisting("n2", "n3")], []),
     "no scrub": (lost(2, 0, 0), [seal(segment(2, 1, 0, length=2))], []),
     "a whole copy is gone": (lost(2, 0, 0), [seal(segment(2, 2, 0, length=2)), SCRUB], []),
