@@ -10,7 +10,7 @@ defmodule Scheduler.Driver do
   alias Malachi.{BlockedRanges, BrokerServer}
   alias Malachi.Cluster.{HashRing, HealCoordinator, MembershipServer, ReplicationServer}
   alias Malachi.Cluster.{MetadataMachine, RingMachine}
-  alias Scheduler.{Inside, Network, Raft}
+  alias Scheduler.{Disk, Inside, Network, Raft}
 
   @metadata :scheduled_metadata
   @broker Malachi.LogBroker
@@ -542,17 +542,23 @@ defmodule Scheduler.Driver do
       for {id, segment} <- Enum.sort(listed(setup.topic).segments) do
         copies =
           for node <- setup.nodes,
-              directory = Malachi.Storage.Layout.segment_directory("#{setup.root}/#{node}", id),
-              {:ok, names} <- [:prim_file.list_dir(directory)],
-              into: %{} do
-            files = for name <- Enum.sort(names), do: {name, :prim_file.read_file("#{directory}/#{name}")}
-            {node, stored(files, segment.start_offset, "#{setup.root}/audit")}
-          end
+              {:ok, copy} <- [Disk.remember({node, id, segment.start_offset}, fn -> read_copy(setup, node, segment) end)],
+              into: %{},
+              do: {node, copy}
 
         Map.put(describe(segment), :copies, copies)
       end
 
     Inside.report(%{kind: :audit, segments: segments})
+  end
+
+  defp read_copy(setup, node, segment) do
+    directory = Malachi.Storage.Layout.segment_directory("#{setup.root}/#{node}", segment.id)
+
+    with {:ok, names} <- :prim_file.list_dir(directory) do
+      files = for name <- Enum.sort(names), do: {name, :prim_file.read_file("#{directory}/#{name}")}
+      {:ok, stored(files, segment.start_offset, "#{setup.root}/audit")}
+    end
   end
 
   # A recovery may write, so it gets a copy of the files. That is slow, so its result is kept.

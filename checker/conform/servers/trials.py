@@ -36,13 +36,18 @@ class Bench(ExitStack):
     """The VMs of one worker. That of the base starts only when a violation needs it."""
 
     def __init__(
-        self, build: Build, base: Build | None, scheduler: Path, fixed: Collection[str]
+        self,
+        build: Build,
+        base: Build | None,
+        scheduler: Path,
+        fixed: Collection[str],
+        core: int | None = None,
     ) -> None:
         super().__init__()
         self._base, self._scheduler, self._fixed = base, scheduler, fixed
         self._base_vm: Vm | None = None
         self._labels: CalmLabels | None = None
-        self.vm = self.enter_context(Vm(build, scheduler))
+        self.vm = self.enter_context(Vm(build, scheduler, core))
 
     def kill(self) -> None:
         """End the VMs at once, so that a worker that waits for one stops."""
@@ -64,7 +69,7 @@ class Bench(ExitStack):
         if not run.violations:
             return Trial(run)
         traced = play(self.vm, run.schedule, is_traced=True)
-        if traced.subjects != run.subjects:
+        if (traced.subjects, traced.cluster.steps) != (run.subjects, run.cluster.steps):
             raise UndecidedError(
                 "a run does not repeat, so the code depends on something outside the scheduler"
             )

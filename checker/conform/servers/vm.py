@@ -17,9 +17,12 @@ from malachi_model.checker.support.exits import CommandError
 SOURCES = sorted((Path(__file__).parent / "scheduler").glob("*.ex"))
 MALACHI_DRIVER = Path(__file__).parent / "malachi.ex"
 DRIVER_BEAM = "Elixir.Scheduler.Driver.beam"
-VM_FLAGS = "+S 1 +SDcpu 1 +SDio 1 +sbwt none +sbwtdcpu none +sbwtdio none +IOs false -noinput"
+VM_FLAGS = (
+    "+S 1 +SDcpu 1 +SDio 1 +sbwt none +sbwtdcpu none +sbwtdio none +IOs false +Mut false -noinput"
+)
 """Only one process runs at a time anyway, and an idle scheduler must not spin. It waits for each
-file operation, and wakes up faster if it does not poll for input meanwhile."""
+file operation, and wakes up faster if it does not poll for input meanwhile. With shared allocators,
+no third thread has to wake up to free memory."""
 IGNORED_VARIABLES = ("ERL_LIBS", "ERL_FLAGS", "ERL_AFLAGS", "ERL_ZFLAGS", "ELIXIR_ERL_OPTIONS")
 """These could put the tested modules on the code path, or give the VM a name and so a port."""
 RAM_DISK = Path("/dev/shm")  # noqa: S108 - it only gets a folder with a random name
@@ -34,11 +37,11 @@ class UndecidedError(Exception):
 
 
 class Vm(ExitStack):
-    """One VM, which plays one schedule at a time."""
+    """One VM, which plays one schedule at a time. Its threads take turns faster on one `core`."""
 
-    def __init__(self, build: Build, scheduler: Path) -> None:
+    def __init__(self, build: Build, scheduler: Path, core: int | None = None) -> None:
         super().__init__()
-        self._build, self._scheduler = build, scheduler
+        self._build, self._scheduler, self._core = build, scheduler, core
 
     def __enter__(self) -> Self:
         """Start the VM. Its files and its working directory are in a temporary folder."""
@@ -67,6 +70,8 @@ class Vm(ExitStack):
                 os.close(their_output)
             stack.callback(process.wait)
             stack.callback(process.kill)
+            if self._core is not None:
+                os.sched_setaffinity(process.pid, {self._core})
             self.pid, self.kill = process.pid, process.kill
             self.push(stack.pop_all())
         return self
@@ -94,6 +99,12 @@ class Vm(ExitStack):
         if "undecided" in answer:
             raise UndecidedError(answer["undecided"])
         return answer
+
+
+def cores_for(count: int) -> list[int | None]:
+    """Return a core for each of some VMs. Unless they need all cores, the system chooses."""
+    allowed = sorted(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else []
+    return [*allowed] if len(allowed) == count else [None] * count
 
 
 def encode_term(term: Term) -> bytes:

@@ -26,8 +26,8 @@ defmodule Scheduler.Calls do
     DateTime => StandIn.DateTime
   }
 
-  @otp [:gen, :gen_server, :proc_lib, :supervisor, :sys]
-  @elixir [Agent, Agent.Server, DynamicSupervisor, GenServer, Node, Process, System]
+  @otp [:elixir_utils, :filelib, :gen, :gen_server, :proc_lib, :supervisor, :sys]
+  @elixir [Agent, Agent.Server, DynamicSupervisor, File, GenServer, Node, Process, System]
   @supervision [Supervisor, Supervisor.Default, Task, Task.Supervised, Task.Supervisor]
   @copies Map.new(@otp ++ @elixir ++ @supervision, &{&1, :"scheduled.#{&1}"})
 

@@ -25,7 +25,7 @@ defmodule Scheduler.Inside do
   def report(event), do: request({:report, event})
 
   @doc "Whether the run is being traced, so that expensive details are wanted."
-  def traced?, do: request(:traced?)
+  def traced?, do: :ets.member(World, :traced)
 
   @doc "Starts a process on any node, as a client's new connection does. Returns nil if it is down."
   def connect(node, fun), do: request({:spawn, node, fun})

@@ -123,6 +123,7 @@ defmodule Scheduler.Session do
 
   defp execute(["wipe", node], world, setup) do
     File.rm_rf!(Path.join(setup.root, node))
+    Disk.note_change()
     world
   end
 

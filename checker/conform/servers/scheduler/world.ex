@@ -49,6 +49,7 @@ defmodule Scheduler.World do
   def reset(world, seed, traced?) do
     Enum.each(Map.keys(world.processes), &destroy/1)
     :ets.delete_all_objects(__MODULE__)
+    if traced?, do: :ets.insert(__MODULE__, {:traced})
     Clock.set(0)
     %__MODULE__{seed: seed, traced?: traced?}
   end
@@ -205,8 +206,6 @@ defmodule Scheduler.World do
     node = world.homes[pid]
     world |> record(node, %{kind: :halted}) |> crash(node)
   end
-
-  defp serve(world, pid, :traced?), do: answer(world, pid, world.traced?)
 
   defp serve(world, pid, {:report, event}) do
     world |> record(world.homes[pid], event) |> answer(pid, :ok)
