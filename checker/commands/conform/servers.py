@@ -55,6 +55,12 @@ from malachi_model.checker.support.output import say, write_file, write_json
 )
 @int_option("--seed", default=0, least=0, said="The seed of the random runs.")
 @click.option(
+    "--shard",
+    type=options.parse_shard,
+    metavar="I/N",
+    help="Play only every Nth random run, from run I on, for example in one job of a CI matrix.",
+)
+@click.option(
     "--also",
     multiple=True,
     metavar="MOVE",

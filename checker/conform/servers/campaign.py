@@ -1,18 +1,19 @@
 """Plays the stored schedules and then random ones, on several cores, until one fails.
 
-Each core has a VM and a thread, which mostly waits for that VM. Runs are handed out in order, and a
-failure is reported only once all earlier runs have ended. So it does not depend on the cores.
+Each core has a VM and a thread, which mostly waits for that VM. The runs are counted in their
+order, so the outcome does not depend on the cores.
 """
 
-import threading
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import count
+from itertools import count, islice
 from math import inf
 from pathlib import Path
+from queue import SimpleQueue
 from time import monotonic
 from typing import NamedTuple
 
@@ -28,16 +29,21 @@ from malachi_model.checker.conform.servers.vm import (
     MALACHI_DRIVER,
     UndecidedError,
     compile_scheduler,
+    cores_for,
 )
 from malachi_model.checker.conform.servers.walks import start_of_walks, walk
 from malachi_model.checker.support.processes import BREATH, REQUEST
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.releases import NEWEST, release_for
 
 DEFAULT_SECONDS = 60
-RUNS_PER_SECOND = 3
+WHOLE = Shard(1, 1)
+RUNS_PER_SECOND = 5
 """Of one core, roughly. Only the progress bar needs it."""
+RUNS_AHEAD = 4
+"""So many runs for each core may wait to be counted, while an earlier one takes long."""
 STORED, CONTROL, GIVEN, RANDOM = "stored schedule", "control", "given schedule", "random run"
 ONE_VARIATION_IN = 3
 """Of so many random runs, one varies the stored schedule of a bug that is said to be fixed."""
@@ -61,6 +67,8 @@ class Request:
     max_seconds: float | None = None
     """The time for the random runs."""
     seed: int = 0
+    shard: Shard = WHOLE
+    """The share of the random runs to play."""
     moves: Collection[str] = DEFAULT_MOVES
     """The faults and requests that random runs may use."""
     jobs: int = 1
@@ -71,6 +79,14 @@ class Request:
     def is_following(self) -> bool:
         """Whether the servers follow the machine."""
         return bool(self.walks or self.follow)
+
+    @property
+    def random_runs(self) -> float:
+        """How many of the random runs belong to the shard."""
+        if self.schedules:
+            return 0
+        number, total = self.shard
+        return inf if self.runs is None else len(range(number - 1, self.runs, total))
 
     @property
     def seconds(self) -> float:
@@ -116,8 +132,15 @@ class Outcome:
     """The run that could not go on, and the reason."""
     is_interrupted: bool = False
 
-    def add(self, task: Task, trial: Trial) -> None:
-        """Count a run."""
+    def add(self, task: Task, played: Future[Trial]) -> None:
+        """Count a run that has ended."""
+        try:
+            trial = played.result()
+        except UndecidedError as error:
+            self.undecided = f"the {task.kind} ({task.name})", str(error)
+            return
+        if trial.new:
+            self.failure = Failure(task, trial)
         self.played[task.kind] += 1
         self.events += trial.run.cluster.steps
         self.moves.update(move[0] for move in trial.run.schedule.moves)
@@ -138,17 +161,18 @@ def run_campaign(request: Request) -> Outcome:
         jobs = min(request.jobs, len(request.schedules) or request.jobs)
         jobs = 1 if request.is_following else jobs
         benches = [
-            stack.enter_context(Bench(build, base, scheduler, request.fixed)) for _ in range(jobs)
+            stack.enter_context(Bench(build, base, scheduler, request.fixed, core))
+            for core in cores_for(jobs)
         ]
         outcome = Outcome(request, build)
         with REQUEST:
             if request.is_following:
                 _follow_machine(outcome, benches[0])
                 return outcome
-            bench = Workers(outcome, benches).work()
-            if outcome.failure and bench and request.shrinks:
+            _play_tasks(outcome, benches)
+            if outcome.failure and request.shrinks and not outcome.is_interrupted:
                 METER.show("shrinking the failing run")
-                shortest = Shrinking(bench, outcome.failure.trial).shortest()
+                shortest = Shrinking(benches[0], outcome.failure.trial).shortest()
                 outcome.failure = outcome.failure._replace(trial=shortest)
         return outcome
 
@@ -198,92 +222,50 @@ def random_task(request: Request, number: int) -> Task:
     return Task(RANDOM, name, partial(Bench.try_random, seed=seed, moves=request.moves))
 
 
-class Workers:
-    """The threads that play the runs."""
+def _tasks(request: Request) -> Iterator[Task]:
+    """Yield the runs in their order, until they or the time are used up. Shows the progress."""
+    fixed = fixed_tasks(request)
+    in_time = request.seconds * request.jobs * RUNS_PER_SECOND
+    METER.expect({STORED: len(fixed), RANDOM: min(in_time, request.random_runs)})
+    for number, task in enumerate(fixed):
+        METER.show(f"{number} of {counted(len(fixed), 'schedule')}")
+        METER.advance(STORED, (number + 1) / len(fixed))
+        yield task
+    began = monotonic()
+    for played, number in enumerate(count(request.shard.number - 1, request.shard.total)):
+        of_time = (monotonic() - began) / request.seconds
+        if played >= request.random_runs or of_time > 1:
+            return
+        METER.show(counted(played, RANDOM))
+        METER.advance(RANDOM, max(of_time, played / request.random_runs))
+        yield random_task(request, number)
 
-    def __init__(self, outcome: Outcome, benches: Sequence[Bench]) -> None:
-        self._outcome, self._benches = outcome, benches
-        self._fixed_tasks = fixed_tasks(outcome.request)
-        self._tasks = enumerate(self._all_tasks())
-        self._lock = threading.Lock()
-        self._search_began: float | None = None
-        self._endings: dict[int, tuple[Task, Trial | Exception, Bench]] = {}
-        """The runs that end the campaign, by their place in the order."""
 
-    def _all_tasks(self) -> Iterator[Task]:
-        request = self._outcome.request
-        yield from self._fixed_tasks
-        if not request.schedules:
-            self._search_began = monotonic()
-            for number in count() if request.runs is None else range(request.runs):
-                if monotonic() - self._search_began > request.seconds:
-                    return
-                yield random_task(request, number)
+def _play_tasks(outcome: Outcome, benches: Sequence[Bench]) -> None:
+    idle = SimpleQueue[Bench]()
+    for bench in benches:
+        idle.put(bench)
 
-    def work(self) -> Bench | None:
-        """Play until the runs or the time are used up. Return the bench on which a run failed."""
-        threads = [threading.Thread(target=self._work_at, args=(it,)) for it in self._benches]
-        for thread in threads:
-            thread.start()
+    def play(task: Task) -> Trial:
+        bench = idle.get()
         try:
-            METER.expect({STORED: len(self._fixed_tasks), RANDOM: self._expected_runs()})
-            while (alive := [it for it in threads if it.is_alive()]) and not REQUEST.is_made:
-                self._show_progress()
-                alive[0].join(BREATH)
+            return task.play(bench)
         finally:
-            if any(thread.is_alive() for thread in threads):
-                self._outcome.is_interrupted = True
-                for bench in self._benches:
-                    bench.kill()
-            for thread in threads:
-                thread.join()
-        return self._note_ending()
+            idle.put(bench)
 
-    def _work_at(self, bench: Bench) -> None:
-        while True:
-            with self._lock:
-                is_over = self._endings or self._outcome.is_interrupted
-                place, task = (0, None) if is_over else next(self._tasks, (0, None))
-            if task is None:
-                return
-            try:
-                trial = task.play(bench)
-            except Exception as error:  # noqa: BLE001 - the main thread deals with it
-                if not self._outcome.is_interrupted:
-                    self._endings[place] = task, error, bench
-                return
-            with self._lock:
-                self._outcome.add(task, trial)
-                if trial.new:
-                    self._endings[place] = task, trial, bench
-
-    def _note_ending(self) -> Bench | None:
-        if not self._endings:
-            return None
-        task, ending, bench = self._endings[min(self._endings)]
-        if isinstance(ending, Trial):
-            self._outcome.failure = Failure(task, ending)
-            return bench
-        if not isinstance(ending, UndecidedError):
-            raise ending
-        self._outcome.undecided = f"the {task.kind} ({task.name})", str(ending)
-        return None
-
-    def _expected_runs(self) -> float:
-        request = self._outcome.request
-        in_time = request.seconds * len(self._benches) * RUNS_PER_SECOND
-        return (
-            0 if request.schedules else min(in_time, inf if request.runs is None else request.runs)
-        )
-
-    def _show_progress(self) -> None:
-        request = self._outcome.request
-        with self._lock:
-            runs, total = self._outcome.played[RANDOM], self._outcome.played.total()
-        METER.advance(STORED, (total - runs) / len(self._fixed_tasks) if self._fixed_tasks else 1)
-        if self._search_began is None:
-            METER.show(f"{total} of {counted(len(self._fixed_tasks), 'schedule')}")
-        else:
-            of_time = (monotonic() - self._search_began) / request.seconds
-            METER.advance(RANDOM, min(0.99, max(of_time, runs / (request.runs or inf))))
-            METER.show(counted(runs, RANDOM))
+    pool = ThreadPoolExecutor(len(benches))
+    started = ((task, pool.submit(play, task)) for task in _tasks(outcome.request))
+    under_way = deque(islice(started, RUNS_AHEAD * len(benches)))
+    try:
+        while under_way and not (outcome.failure or outcome.undecided or REQUEST.is_made):
+            task, future = under_way[0]
+            if wait([future], BREATH).done:
+                outcome.add(task, future)
+                under_way.popleft()
+                under_way.extend(islice(started, 1))
+    finally:
+        outcome.is_interrupted = bool(under_way) and REQUEST.is_made
+        if outcome.is_interrupted or not outcome.failure:  # a failure is shrunk on a live VM
+            for bench in benches:
+                bench.kill()
+        pool.shutdown(cancel_futures=True)

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from os import PathLike, fspath
 from pathlib import Path
 
-from malachi_model.checker.conform.servers.campaign import Request, run_campaign
+from malachi_model.checker.conform.servers.campaign import WHOLE, Request, run_campaign
 from malachi_model.checker.conform.servers.causes import CAUSES
 from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES, FAULTS, REQUESTS
 from malachi_model.checker.conform.servers.reports import ServersResult, save_failure
@@ -14,6 +14,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import make_folder
 from malachi_model.checker.support.processes import cores
+from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import unknown
 
 
@@ -29,6 +30,7 @@ def check_servers(
     runs: int | None = None,
     max_seconds: float | None = None,
     seed: int = 0,
+    shard: tuple[int, int] | None = None,
     also: Collection[str] = (),
     without: Collection[str] = (),
     jobs: int | None = None,
@@ -45,6 +47,10 @@ def check_servers(
     _check_names("fault or request", [*also, *without], [*REQUESTS, *FAULTS])
     if (runs or 0) < 0 or (jobs is not None and jobs < 1):
         raise CommandError("`runs` has to be at least 0, and `jobs` at least 1")
+    if shard and not 1 <= shard[0] <= shard[1]:
+        raise CommandError("`shard` has to be a pair such as (2, 4), for the second of four")
+    if shard and (schedules or walks or follow):
+        raise CommandError("--shard divides only the random runs: leave it out")
     if walks and (schedules or base or fixed or runs is not None or max_seconds):
         raise CommandError("--walks only compares the servers with the machine: give it alone")
     if follow and (schedules or base or fixed or runs is not None or walks):
@@ -60,6 +66,7 @@ def check_servers(
         runs=runs,
         max_seconds=max_seconds,
         seed=seed,
+        shard=Shard(*shard) if shard else WHOLE,
         moves=DEFAULT_MOVES.union(also).difference(without),
         jobs=jobs or cores(),
         shrinks=shrink,

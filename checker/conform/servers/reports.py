@@ -135,7 +135,7 @@ def _items(outcome: Outcome) -> Iterator[Item]:
         yield _item_of_one_run(request.follow, outcome.following)
     elif request.walks:
         yield Passed("the walks", outcome.following.agreed, "walk")
-    elif not request.schedules and outcome.played[RANDOM] < (request.runs or 0):
+    elif request.runs is not None and outcome.played[RANDOM] < request.random_runs:
         yield Untested("the remaining runs", "the time ran out", Exit.UNFINISHED)
     for kind in (GIVEN, STORED, CONTROL, RANDOM):
         count = outcome.played[kind] - bool(failure and failure.task.kind == kind)
@@ -176,6 +176,8 @@ def _limits(outcome: Outcome) -> Iterator[str]:
             unused = [name for name in FOLLOWED if not outcome.following.actions[name]]
             yield f"Not exercised: {listed([*unused, 'the actions that cannot be followed'])}."
         return
+    if outcome.request.shard.total > 1:
+        yield f"The random runs are those of {outcome.request.shard}."
     unused = [name for name in (*REQUESTS, *FAULTS) if not outcome.moves[name]]
     if outcome.played[RANDOM]:
         left_out = [name for name in (*REQUESTS, *FAULTS) if name not in outcome.request.moves]

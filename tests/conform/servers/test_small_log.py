@@ -5,6 +5,7 @@ import shutil
 import signal
 import subprocess
 import threading
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -105,6 +106,14 @@ def test_the_correct_log_passes_and_the_checkout_is_not_touched(logs, capsys):
     assert (report["runs"], report["excused"]) == (12, {})
     assert "Raft is a stand-in" in report["conclusion"]["lines"][1]
     assert files_of(logs) == before
+
+
+def test_the_shards_play_each_run_once_whatever_the_cores(logs):
+    def counts(**options):
+        report = checked(logs / "none", runs=5, **options).as_json()
+        return Counter({name: report[name] for name in ("runs", "events")}, **report["moves"])
+
+    assert counts(shard=(1, 2)) + counts(shard=(2, 2)) == counts(jobs=2)
 
 
 @pytest.mark.long_except("read_then_write")
@@ -231,6 +240,17 @@ def test_a_schedule_repeats_its_run_in_another_vm(logs, correct):
 )
 def test_a_fault_has_its_effect(moves, expected, correct):
     assert answers(correct, moves) == expected
+
+
+@pytest.mark.parametrize("fault", ["blackout n2", "wipe n2", "damage-active n2 1", "restart n2"])
+def test_remembered_files_give_the_answers_of_a_traced_run(fault, correct):
+    moves = f"produce n1; wait 0; consume n2; {fault}; start n2; wait 0; produce n2; wait 0"
+    schedule = Schedule(Setup(), tuple(parse_move(it, Setup()) for it in moves.split("; ")))
+
+    plain, traced = (play(correct, schedule, is_traced=it).history for it in (False, True))
+
+    assert (plain.records, plain.audit) == (traced.records, traced.audit)
+    assert all(record.delivered for record in plain.records.values())
 
 
 @pytest.mark.linux("/proc")
