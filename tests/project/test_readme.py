@@ -130,7 +130,7 @@ def test_the_bug_of_the_readme_has_shown_on_real_nodes() -> None:
     assert OPEN_BUGS[name].evidence == "real nodes"
 
 
-@pytest.mark.parametrize("command", ["servers"])
+@pytest.mark.parametrize("command", ["servers", "run"])
 def test_the_readme_counts_the_old_bugs_as_their_table_has_them(command: str) -> None:
     """A row begins with the commit of a fix, and ends with "none" if its bug was missed."""
     section = PERFORMANCE.partition(f"## What `conform {command}` finds")[2].partition("\n## ")[0]
