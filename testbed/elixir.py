@@ -14,11 +14,9 @@ from malachi_model.checker.commands.main import run
 from malachi_model.reference.releases import NEWEST, OLDEST, Release
 
 ELIXIR = Path(__file__).parents[1] / "tests" / "elixir"
-ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
+ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "elixir/binding.exs"
 ELIXIRC = shutil.which("elixirc")
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
-STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
-"""The lines of the adapter that define no module."""
 PROJECT = """defmodule Checkout.MixProject do
   use Mix.Project
   def project, do: [app: :malachi, version: "{version}"]
@@ -56,23 +54,28 @@ def compiled(into: Path, *sources: Path) -> Path:
 
 
 def compiled_with_adapter(folder: Path, *sources: Path) -> Path:
-    """Compile sources and the adapter's modules: as a script it takes seconds to start."""
-    lines = ADAPTER.read_text("utf-8").splitlines()
-    for each in STARTING:
-        lines.remove(each)
-    (folder / "adapter.ex").write_text("\n".join(lines), "utf-8")
-    compiled(folder / "adapter", folder / "adapter.ex")
+    """Compile sources and the adapter's runtime: as a script it takes seconds to start."""
+    compiled(folder / "adapter", *sorted(ADAPTER.parent.glob("runtime/*.ex")))
     return compiled(folder, *sources)
 
 
 def program_of(modules: Path) -> list[str]:
-    """The command line that runs the Elixir adapter on these compiled modules."""
-    return ["elixir", "--erl", "-noinput", "-pa", str(modules), str(ADAPTER)]
+    """The command line that runs the adapter on these modules, with their own binding if any."""
+    own = modules / "adapter.exs"
+    return [
+        "elixir",
+        "--erl",
+        "-noinput",
+        "-pa",
+        str(modules),
+        str(own if own.exists() else ADAPTER),
+    ]
 
 
 def compiled_program_of(modules: Path) -> list[str]:
     """The same for a folder of `compiled_with_adapter`."""
-    return [*program_of(modules)[:-1], "-pa", str(modules / "adapter"), "-e", "; ".join(STARTING)]
+    *start, binding = program_of(modules)
+    return [*start, "-pa", str(modules / "adapter"), binding]
 
 
 def judged(modules: Path, *options: str, is_script: bool = False) -> int:

@@ -211,6 +211,9 @@ def init_command(lang: str | None, role: str | None, folder: Path) -> None:
         found[CONFIG] += TODAY
         commands = [] if folder == Path() else [shell_command(["cd", str(folder)])]
         commands += WORKFLOW
+    if language == "elixir" and (folder / CONFIG).is_file():
+        choice = f"Kept {CONFIG}."
+        del found[CONFIG]
     write_new_files(found, folder)
     if choice:
         say(printable(choice))

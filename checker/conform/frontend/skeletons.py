@@ -86,7 +86,9 @@ SKELETONS: Mapping[str, Skeleton] = MappingProxyType(
             lambda: shipped_text("skeleton.exs"),
             FIRST + SLOW,
         ),
-        "elixir": Skeleton("adapter.exs", ELIXIR, lambda: shipped_text("malachi.exs"), FULL + SLOW),
+        "elixir": Skeleton(
+            "adapter.exs", ELIXIR, lambda: shipped_text("elixir/binding.exs"), FULL + SLOW
+        ),
     }
 )
 ALIASES: Mapping[str, str] = MappingProxyType(

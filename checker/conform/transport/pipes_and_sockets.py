@@ -54,6 +54,10 @@ PIPE_BYTES = 2**20
 GRACE_MS = 200
 """How long to keep waiting for output after a process has exited, in milliseconds."""
 MILLIS = 1000
+RUNTIME = {
+    "MALACHI_CONFORM_RUNTIME": str(Path(__file__).parents[1] / "adapters/elixir/runtime.exs")
+}
+"""Tells the binding of a checkout of Malachi where the rest of its adapter is."""
 Child = subprocess.Popen[bytes]
 File = IO[bytes] | socket.socket
 
@@ -331,7 +335,7 @@ def spawn(
             stderr=stderr,
             start_new_session=True,
             cwd=folder,
-            env={**os.environ, **env},
+            env={**os.environ, **RUNTIME, **env},
         )
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else str(error)

@@ -23,7 +23,7 @@ from malachi_model.extensions.tools.traceability.rule_links import spec_rule_row
 NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
     (CALLS, "docs/reference/calls.md", "a row"),
     (CALLS.keys() - {"domain_violations_over"}, "checker/conform/suites/*.toml", "a scenario"),
-    (CALLS, "checker/conform/adapters/malachi.exs", "a handler"),
+    (CALLS, "checker/conform/adapters/elixir/runtime/calls.ex", "a handler"),
     (INVARIANTS, "tests/support/pages/guarantee_rows.toml", "a row"),
     (INVARIANTS, "tests/support/invariants/cases_harm.py", "answers for which it holds and fails"),
     (

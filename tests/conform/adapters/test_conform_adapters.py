@@ -31,6 +31,7 @@ from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import Profile
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
+from malachi_model.reference.releases import NEWEST
 from tests.support.adapters.conformance import claim, run_all
 
 SAMPLE = Path(malachi_model.checker.conform.adapters.__file__).parent / "sample.py"
@@ -298,16 +299,27 @@ def test_siblings_that_share_a_slice_of_ancestors_fail(filled_go_skeleton, level
 def test_init_for_elixir_writes_the_adapter_of_a_checkout(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The Elixir adapter is complete, and finds the compiled modules itself."""
+    """It is a small binding with nothing to fill in, and finds the compiled modules itself."""
     code = run(["conform", "init", "--lang", "elixir", str(tmp_path)])
 
     assert code == Exit.OK
     assert f"conform run --config {tmp_path}/malachi-conform.toml\n" in capsys.readouterr().out
-    assert "defmodule Conform.Checkout" in (tmp_path / "adapter.exs").read_text("utf-8")
+    binding = (tmp_path / "adapter.exs").read_text("utf-8")
+    assert f'use Conform.Runtime, written_for: "{NEWEST.version[1:]}"' in binding
+    assert len(binding.splitlines()) <= 300
     text = (tmp_path / "malachi-conform.toml").read_text("utf-8")
     settings = tomllib.loads(text)
     assert "FILL IN" not in text
     assert settings["program"] == list(SKELETONS["elixir"].program)
+
+
+def test_init_writes_a_deleted_binding_anew_and_keeps_the_configuration(tmp_path):
+    (tmp_path / "malachi-conform.toml").write_text("runs = 7\n")
+    init = ["conform", "init", "--lang", "elixir", str(tmp_path)]
+
+    assert (run(init), run(init)) == (Exit.OK, Exit.USAGE)
+    assert (tmp_path / "adapter.exs").read_text("utf-8") == SKELETONS["elixir"].text()
+    assert (tmp_path / "malachi-conform.toml").read_text() == "runs = 7\n"
 
 
 @pytest.mark.parametrize(

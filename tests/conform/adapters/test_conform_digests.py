@@ -103,8 +103,7 @@ def stand_in(tmp_path_factory):
     sources["broker.ex"] = folder / "broker.ex"
     sources["broker.ex"].write_text(text, "utf-8")
     elixir.compiled_with_adapter(folder, *sources.values())
-    start = "; ".join(elixir.STARTING)
-    return [*elixir.program_of(folder)[:-1], "-pa", str(folder / "adapter"), "-e", start]
+    return elixir.compiled_program_of(folder)
 
 
 def need(program):

@@ -1,6 +1,7 @@
 """The Elixir broker in a cluster beside the reference, while the recorder that ships logs it."""
 
 import json
+import shutil
 from contextlib import closing, redirect_stdout
 from io import StringIO
 
@@ -22,15 +23,29 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"),
 ]
-CALL = "Calls.call(op, brokers[name], args, effects)"
-SERVE = "Conform.Serve.run(checkout)"
-EDITS = {
-    "apply(module, name, args)": "Recorded.called(module, name, args)",
-    "def horizon?, do: ": "def horizon?, do: false and ",  # it records `read_consume`
-    CALL: f"Recorded.at(name, fn -> {CALL} end)",
-    SERVE: f"Recorded.start(__DIR__)\n{SERVE}\nMalachi.Recorder.stop()",
-}
+CALL = "Calls.make(op, before, Map.put(args, :kept, kept), found.effects)"
+SERVE = "Conform.Serve.run()"
+EDITS = (
+    ("runtime/serve.ex", CALL, f"Recorded.at(name, fn -> {CALL} end)"),
+    ("binding.exs", "alias Malachi.Broker", "alias Recorded.Broker"),
+    (
+        "binding.exs",
+        SERVE,
+        f"Recorded.start(Path.dirname(__DIR__))\n{SERVE}\nMalachi.Recorder.stop()",
+    ),
+)
 """Replacements in the adapter's source that pass its calls through the recorder."""
+PROXY = """defmodule Recorded.Broker do
+  # Without the horizon, the binding calls `read_consume`, which the recorder knows.
+  for {name, arity} <- Malachi.Broker.__info__(:functions),
+      name not in [:__struct__, :consume_view, :mark_durable] do
+    args = Macro.generate_arguments(arity, __MODULE__)
+
+    def unquote(name)(unquote_splicing(args)),
+      do: Recorded.called(Malachi.Broker, unquote(name), unquote(args))
+  end
+end
+"""
 
 
 def printed(*arguments):
@@ -51,12 +66,15 @@ def played(request, tmp_path_factory):
     sources = [each for each in BROKER.glob("*.ex") if each.name != TODAY.name]
     recording = BROKER.parent / "telemetry.ex", folder / "recorder.ex"
     compiled(folder / "ebin", *sources, request.param, *recording)
-    adapter = ADAPTER.read_text("utf-8")
-    for before, after in EDITS.items():
-        assert adapter.count(before) == 1
-        adapter = adapter.replace(before, after)
-    (folder / "adapter.exs").write_text(adapter, "utf-8")
-    command = ["elixir", "--erl", "-noinput", "-pa", folder / "ebin", folder / "adapter.exs"]
+    (folder / "proxy.ex").write_text(PROXY, "utf-8")
+    compiled(folder / "ebin", folder / "proxy.ex")
+    adapter = shutil.copytree(ADAPTER.parent, folder / "adapter")
+    for name, before, after in EDITS:
+        text = (adapter / name).read_text("utf-8")
+        assert text.count(before) == 1
+        (adapter / name).write_text(text.replace(before, after), "utf-8")
+    command = ["env", f"MALACHI_CONFORM_RUNTIME={adapter / 'runtime.exs'}", "elixir"]
+    command += ["--erl", "-noinput", "-pa", folder / "ebin", adapter / "binding.exs"]
     limits = Limits(start_ms=120_000, turn_ms=60_000)
     with closing(Bench(lambda: start_over_pipes([*map(str, command)], limits), limits)) as bench:
         members = [*[AdapterMember(bench)] * 3, LocalMember()]

@@ -1,0 +1,70 @@
+defmodule Conform.Held do
+  @moduledoc "All that a broker holds, which includes the rows of its ETS tables."
+
+  @compile {:no_warn_undefined, Conform.Binding}
+
+  @doc "A text that identifies it, apart from the fields that the binding ignores."
+  def digest(broker) do
+    {plain, _numbers} = plain(broker, %{})
+    Base.encode16(:erlang.md5(:erlang.term_to_binary(plain)))
+  end
+
+  # A reference is only ever compared, so a number that counts them can stand for it.
+  defp plain(reference, numbers) when is_map_key(numbers, reference),
+    do: {{:reference, numbers[reference]}, numbers}
+
+  defp plain(reference, numbers) when is_reference(reference) do
+    rows = if table?(reference), do: Enum.sort(:ets.tab2list(reference))
+    plain({reference, rows}, Map.put(numbers, reference, map_size(numbers)))
+  end
+
+  defp plain(map, numbers) when is_map(map) do
+    ignored =
+      for name <- Conform.Binding.ignored_fields(), is_integer(Map.get(map, name)), do: name
+
+    map_parts(Map.merge(map, Map.from_keys(ignored, :ignored)), numbers, &plain/2)
+  end
+
+  defp plain(term, numbers), do: map_parts(term, numbers, &plain/2)
+
+  @doc "A copy that shares no table with it."
+  def copy(broker), do: elem(copy(broker, %{}), 0)
+
+  defp copy(table, copies) when is_map_key(copies, table), do: {copies[table], copies}
+
+  defp copy(term, copies) do
+    if is_reference(term) and table?(term) do
+      info = :ets.info(term)
+      table = :ets.new(info[:name], [info[:type], info[:protection], keypos: info[:keypos]])
+      :ets.insert(table, :ets.tab2list(term))
+      {table, Map.put(copies, term, table)}
+    else
+      map_parts(term, copies, &copy/2)
+    end
+  end
+
+  defp table?(reference) do
+    :ets.info(reference, :type) != :undefined
+  rescue
+    ArgumentError -> false
+  end
+
+  # Like Enum.map_reduce/3, over the parts of any term.
+  defp map_parts([first | rest], acc, fun) do
+    {first, acc} = fun.(first, acc)
+    {rest, acc} = fun.(rest, acc)
+    {[first | rest], acc}
+  end
+
+  defp map_parts(term, acc, fun) when is_tuple(term) do
+    {parts, acc} = Enum.map_reduce(Tuple.to_list(term), acc, fun)
+    {List.to_tuple(parts), acc}
+  end
+
+  defp map_parts(term, acc, fun) when is_map(term) do
+    {pairs, acc} = Enum.map_reduce(Map.to_list(term), acc, fun)
+    {Map.new(pairs), acc}
+  end
+
+  defp map_parts(term, acc, _fun), do: {term, acc}
+end
