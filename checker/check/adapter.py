@@ -14,6 +14,7 @@ from malachi_model.checker.check.reach import negation_of
 from malachi_model.checker.check.request import PAST_BUGS, Request
 from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
+from malachi_model.checker.conform.frontend.reports.summary import SearchResults
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.searching import reports
 from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
@@ -28,7 +29,7 @@ from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.verdicts import Checklist, Conclusion, Failed, Item, Passed
+from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed
 from malachi_model.checker.support.wording import listed, printable
 from malachi_model.checker.versions.evidence import gathering
 
@@ -80,13 +81,18 @@ def _budgets_for(plan: Plan, experiment: Experiment) -> tuple[Selection, dict[st
 
 def search_for_conformance(
     engine: AdapterSearch, selection: Selection, workers: int, config: Path | None
-) -> tuple[Conclusion, list[str]]:
-    """Do the search of `conform run`, which has its own selection and report."""
-    request = Request(has_adapter=True, workers=workers, config=config, form="json")
+) -> SearchResults:
+    """Do the search of `conform run`. With `config`, a counterexample names its command."""
+    request = Request(has_adapter=bool(config), workers=workers, config=config, form="json")
     with ExitStack() as resources:
         plan = Plan(request, Searcher(request, resources))
         results, conclusion = judged(with_frontend(plan, selection, lambda it: it, {}, engine))
-        return conclusion, results.lines
+    held = [it for it in results.done if all(isinstance(item, Passed) for item in it.items)]
+    brief = [line for it in results.done if it not in held for line in it.lines]
+    gone = tuple(dict.fromkeys(bug for it in _searched(results) for bug in it.gone))
+    return SearchResults(
+        conclusion.items, tuple(results.lines), tuple(brief), len(held), gone, conclusion.next_step
+    )
 
 
 def with_frontend(

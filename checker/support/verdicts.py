@@ -112,6 +112,7 @@ class Conclusion:
     items: tuple[Item, ...]
     lines: tuple[str, ...]
     """The verdict block: a line that begins with the verdict, and up to three more."""
+    next_step: str = ""
 
     def text(self) -> str:
         """Return the block for standard output. In a pipe, each line stays whole for grep."""
@@ -177,7 +178,9 @@ def conclude(checklist: Checklist) -> Conclusion:
         lines.append(f"Next: {checklist.next_step}")
     # Names and reasons may be a user's text, which must not be able to begin a line with PASS.
     block = tuple(cut_middle(printable(line)) for line in lines)
-    return Conclusion(verdict, exit_code, checklist.protocol, tuple(items), block)
+    return Conclusion(
+        verdict, exit_code, checklist.protocol, tuple(items), block, checklist.next_step
+    )
 
 
 def without_early_doubts(items: Sequence[Item]) -> list[Item]:

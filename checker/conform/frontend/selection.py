@@ -12,6 +12,11 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY, OF_FRONTENDS
 from malachi_model.checker.conform.frontend.reports.summary import Rerun
+from malachi_model.checker.conform.frontend.runner.accepted import (
+    DEFAULT_FILE,
+    Acceptance,
+    read_accepted,
+)
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure, read_known
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
@@ -63,6 +68,7 @@ class ConformSettings:
     seed: int = 0
     level: Level | None = None
     known_path: Path | None = None
+    accept: bool = False
     repairs: tuple[str, ...] = ()
     start_ms: int = Limits().start_ms
     turn_ms: int = Limits().turn_ms
@@ -89,9 +95,34 @@ class ConformSettings:
         declared = self.required_repairs.difference(self.repairs)
         return declared.intersection(welcome.capabilities.unseen)
 
+    @property
+    def known_file(self) -> Path:
+        """The file of the known failures and the accepted changes."""
+        return self.known_path or (self.config.parent if self.config else Path()) / DEFAULT_FILE
+
+    @property
+    def _file_to_read(self) -> Path | None:
+        if self.known_path and not self.accept:
+            return self.known_path  # it has to exist
+        is_meant = self.known_path or not self.adapter.reference
+        return self.known_file if is_meant and self.known_file.is_file() else None
+
+    def acceptance(self, level: Level) -> tuple[Acceptance, list[str]]:
+        """Read the accepted changes, and return a note on any that do not apply. May raise."""
+        entries = read_accepted(self._file_to_read) if self._file_to_read else ()
+        against = f"{self.release.version if self.release else 'documented'} at {level}"
+        notes = [
+            f"The changes that were accepted against {other} do not apply: this run compares"
+            f" with {against}."
+            for other in sorted({entry.against for entry in entries} - {against})
+        ]
+        own = tuple(entry for entry in entries if entry.against == against)
+        known = frozenset(entry.signature for entry in self.known_failures())
+        return Acceptance(against, own, self.accept, known), notes
+
     def known_failures(self) -> tuple[KnownFailure, ...]:
         """Read the known failures, and mark those that the release has closed. May raise."""
-        known = load_known_failures(self.known_path, self.adapter.fixed)
+        known = load_known_failures(self._file_to_read, self.adapter.fixed)
         release = self.release
         return tuple(with_closed_bug(entry, release) for entry in known) if release else known
 

@@ -73,6 +73,7 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
 def read_known_failures(settings: ConformSettings) -> known_failures.KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
     known = settings.known_failures()
+    settings.acceptance("L3")  # a wrong entry is an error of the collection too
     selection.check_known_names(known, settings.available_scenarios() if settings.files else ())
     return known_failures.index_entries(known)
 
@@ -198,6 +199,9 @@ class ScenarioPlayer:
         if scenario.demanded - self.settings.required_repairs:
             pytest.skip("this release has closed the bug for which the repair was declared")
         level = self.settings.level or welcome.level
+        if not self._bench.acceptance.against:
+            self._bench.acceptance, notes = self.settings.acceptance(level)
+            self.notes += notes
         result = run_scenario(self._bench, scenario, level)
         checked = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
         return checked, f"{welcome.implementation}, tested at {level}"

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
 from malachi_model.checker.conform.frontend.selection import ConformSettings, needs_random_scenarios
 from malachi_model.checker.conform.running.reports import ReportPaths
-from malachi_model.checker.support.exits import Exit, unknown_name
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
@@ -38,13 +38,27 @@ class RunOptions(ConformSettings):
         others = {*NAMES_ADAPTER, "tcp", "protocol", "repairs"}
         return self.config is not None and self.typed.isdisjoint(others) and not self.repairs
 
-    def why_no_search(self, summary: Summary) -> str:
-        """Return why no search of the machine follows some scenarios, or an empty string."""
-        outcomes = {each.result.outcome for each in summary.weighed}
+    def refuse_accepting_blindly(self) -> None:
+        """Raise CommandError if `--accept` comes with options under which it cannot succeed."""
+        if self.accept and (reason := self._why_search_is_left_out()):
+            raise CommandError(f"--accept needs the search, and there is none: {reason}")
+        if self.accept and self.reports.write_known:
+            raise CommandError("--accept and --write-known exclude each other: leave one out")
+
+    def _why_search_is_left_out(self) -> str:
         reasons = {
             "left out by --no-search": self.no_search,
             "`check machine` searches the reference": self.adapter.reference,
             "this run selects scenarios": self.only or self.profiles or self.files,
+        }
+        return next((reason for reason, applies in reasons.items() if applies), "")
+
+    def why_no_search(self, summary: Summary) -> str:
+        """Return why no search of the machine follows some scenarios, or an empty string."""
+        if reason := self._why_search_is_left_out():
+            return reason
+        outcomes = {each.result.outcome for each in summary.weighed}
+        reasons = {
             "the scenarios did not end": not summary.is_whole,
             "the adapter lacks calls": "unsupported" in outcomes,
             "the adapter broke down": any("error/" in it for it in outcomes),
@@ -56,7 +70,7 @@ class RunOptions(ConformSettings):
         """Return what a run lacks without the search. Only that can judge a fix of the user's."""
         unjudged = "only the search can judge this fix"
         own = (Untested(fix.entry, unjudged) for fix in self.adapter.fixed.own_ways)
-        return SearchResults((*own, Untested("the search", reason, is_optional=True)))
+        return SearchResults((*own, Untested("the search", reason, is_optional=not self.accept)))
 
 
 def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:

@@ -17,10 +17,12 @@ from malachi_model.checker.conform.frontend.reports import (
 from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.accepted import split_tables
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     UnwritableError,
     case_of,
 )
+from malachi_model.checker.conform.running.accepting import write_accepted
 from malachi_model.checker.conform.transport.channel import (
     format_transcript,
 )
@@ -107,6 +109,7 @@ def write_report_files(
     reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
 ) -> None:
     """Write each requested report file; raise CommandError at the end if any failed."""
+    has_passed = conclusion_of(summary).verdict == "PASS"
     ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
         (reports.events_path, lambda _: stream.finish(summary)),
         (reports.markdown_path, lambda path: write_file(path, markdown.markdown_report(summary))),
@@ -119,6 +122,7 @@ def write_report_files(
         (reports.html_path, lambda path: write_file(path, page.html_report(summary))),
         (reports.save, lambda path: save_failures(path, summary)),
         (reports.write_known, lambda path: rewrite_known(path, summary, earlier)),
+        (summary.accepts_into if has_passed else None, lambda _: write_accepted(summary)),
     )
     unwritten = []
     for path, write in ways:
@@ -141,7 +145,8 @@ def rewrite_known(path: Path, summary: Summary, earlier: EarlierKnown) -> None:
         text = known_failures.known_failures_toml(
             summary.weighed, summary.shared_defects, before, today()
         )
-        write_file(path, text)
+        _, tables = split_tables(path.read_text("utf-8") if path.is_file() else "")
+        write_file(path, text + tables["accepted"])
 
 
 def read_earlier_known(path: Path | None) -> tuple[known_failures.KnownFailure, ...]:

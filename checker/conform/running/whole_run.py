@@ -60,15 +60,21 @@ def run_test(asked: RunOptions, search: Search) -> Exit:
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
         raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
     refuse_unknown_scopes(asked.scopes)
+    asked.refuse_accepting_blindly()
     with closing(asked.adapter.new_bench(asked.limits)) as bench:
         bench.keep_lines = asked.reports.need_messages
         try:
             asked = _with_release(asked, bench)
             known, before, every = _inputs_of(asked)
-            for line in (*asked.adapter.fixed.lines(), *known_failures.closed_bug_notes(known)):
+            notes = [*asked.adapter.fixed.lines(), *known_failures.closed_bug_notes(known)]
+            level = asked.level or read_welcome(asked.adapter, bench).level
+            bench.acceptance, of_changes = asked.acceptance(level)
+            for line in (*notes, *of_changes):
                 say(printable(line))
             flush_stdout()
-            make = partial(asked.adapter.new_bench, asked.limits, keep_lines=bench.keep_lines)
+            make = partial(
+                asked.adapter.new_bench, asked.limits, bench.acceptance, keep_lines=bench.keep_lines
+            )
             with infrequent_gc():
                 entries = known_failures.index_entries(known)
                 found = play_selected(asked, bench, make, every, entries)

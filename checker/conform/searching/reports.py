@@ -101,6 +101,7 @@ class Searched(NamedTuple):
     has_known_bugs: bool
     audit: Audit | None
     """That of the share which this budget ends."""
+    gone: tuple[str, ...] = ()
 
     @staticmethod
     def of(result: Result, audit: Audit | None = None) -> Searched:
@@ -108,7 +109,14 @@ class Searched(NamedTuple):
         trace = result.trace and trace_json(displayed_trace(result.scope, result.trace))
         states, budget = result.report.states if result.report else None, result.budget
         return Searched(
-            budget.scope.name, budget.bug, result.item, states, trace, result.has_known_bugs, audit
+            budget.scope.name,
+            budget.bug,
+            result.item,
+            states,
+            trace,
+            result.has_known_bugs,
+            audit,
+            result.gone,
         )
 
 

@@ -121,7 +121,7 @@ def first_mismatch(
     """Return the first call of a replay that the specification does not allow, if any."""
     bench = process.bench
     bench.today, bench.fixes = adapter.today, local_fixes_of(adapter.fixed)
-    bench.declared, bench.own_ways = frozenset(), ()
+    bench.declared = frozenset()
     of_release = adapter.today.of_plane if adapter.today else frozenset[str]()
     scenarios = Scenarios(process, of_release.union(adapter.repairs))
     demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)

@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,7 +16,7 @@ from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.running import search as second_half
 from malachi_model.checker.conform.searching import bug_budgets, selection
-from malachi_model.checker.conform.searching.search import Budget
+from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
@@ -96,7 +97,7 @@ def test_only_a_frontend_that_makes_our_calls_is_spared_the_large_budgets(
     )
     asked = SimpleNamespace(adapter=adapter, limits=Limits(), repairs=())
 
-    chosen = second_half.selection_for(asked, SimpleNamespace(causes=differs, known_count=0))
+    chosen = second_half.selection_for(asked, SimpleNamespace(differs=differs))
 
     has_large = "machine-roll:callers=today" in [it.scope.name for it in chosen.budgets]
     assert (has_large, not chosen.untested) == (is_whole, is_whole)
@@ -114,19 +115,101 @@ def test_a_difference_comes_with_its_harm_in_each_report(conformed):
         assert "differs from the reference is record_fence" in text
 
 
+KNOWN = Path("malachi-known.toml")
+CHANGED = {"scenarios": ("roll-an-answer-is-recorded",), **TODAY}
+
+
+def test_a_change_fails_without_a_claim_of_harm_until_it_is_accepted(conformed):
+    code, said = conformed(["today", "late"], **CHANGED)
+    assert (code, "FAIL (changed)" in said, "--accept" in said) == (Exit.BROKEN, True, True), said
+    assert "A user may see" not in said
+
+    assert conformed(["today", "late"], "--accept", **CHANGED)[0] == Exit.OK
+    assert KNOWN.read_text("utf-8").count("[[accepted]]") == 1
+
+    code, said = conformed(["today", "late"], "-j2", **CHANGED)
+    assert code == Exit.OK, said
+    assert "apart from 1 accepted change, and the search finds no new harm" in said
+
+    code, said = conformed(["today", "late", "harmful"], **CHANGED)
+    assert (code, "FAIL (harm)" in said) == (Exit.BROKEN, True), said
+
+
+@pytest.mark.parametrize(
+    ("quirks", "options", "expected"),
+    [
+        (["harmful"], (), Exit.BROKEN),
+        (["crash"], (), Exit.BROKEN),
+        (["harmful", "no-digest"], (), Exit.UNDETERMINED),
+        (["harmful"], ("--no-search",), Exit.USAGE),
+        (["harmful"], ("--only", "roll-*"), Exit.USAGE),
+    ],
+)
+def test_nothing_is_accepted_without_a_finished_search_that_finds_no_harm(
+    conformed, quirks, options, expected
+):
+    code, said = conformed(quirks, "--accept", *options, scenarios=("roll-an-answer-is-recorded",))
+
+    assert (code, KNOWN.exists()) == (expected, False), said
+
+
+def test_changes_against_another_release_do_not_apply_and_known_failures_keep_the_others(conformed):
+    conformed(["today", "late"], "--accept", **CHANGED)
+    newer = ["today", "late", NEWEST.version]
+
+    code, said = conformed(newer, "--no-search", "--write-known", str(KNOWN), **CHANGED)
+
+    assert (code, "accepted against v0.28.3 at L3 do not apply" in said) == (Exit.BROKEN, True)
+    assert re.findall(r"^\[\[(\w+)", KNOWN.read_text("utf-8"), re.MULTILINE) == [
+        "known",
+        "accepted",
+    ]
+
+
+def test_a_known_failure_does_not_excuse_its_harm(conformed):
+    scenarios = ("roll-an-answer-is-recorded",)
+    conformed(["harmful"], "--no-search", "--write-known", str(KNOWN), scenarios=scenarios)
+
+    assert conformed(["harmful"], "--no-search", scenarios=scenarios)[0] == Exit.OK
+    assert "FAIL (harm)" in conformed(["harmful"], scenarios=scenarios)[1]
+
+
+def test_a_checkout_that_is_held_to_another_release_is_told_its_own(conformed):
+    settings = {**TODAY, "protocol": "v0.28.3", "scenarios": ("today-the-log-refuses",)}
+
+    _, said = conformed(["today", NEWEST.version], "--no-search", **settings)
+
+    assert f"`--protocol {NEWEST.version}`" in said.splitlines()[-1], said
+
+
+@pytest.mark.parametrize(("quirks", "gone"), [([], ()), (["mute-ancestor:A"], ("mute-ancestor",))])
+def test_harm_that_has_gone_is_a_possible_fix(quirks, gone):
+    configure("today", *quirks, protocol="v0.28.3")
+    scope = bug_budgets.budgets_of("mute-ancestor", selection.DEMANDED_TODAY - selection.OF_TODAY)[
+        0
+    ]
+    scope = replace(scope, machine=replace(scope.machine, callers="v0.28.3"))
+
+    with AdapterSearch(configured(None)) as engine:
+        result = engine.search(Budget(scope, "the reference's harms", seeks_fixes=True))
+
+    assert (type(result.item), result.gone) == (Passed, gone)
+
+
 OF_THE_BUG = ("today-a-fenced-segment-expires", "roll-an-answer-is-recorded")
 
 
 @pytest.mark.parametrize(
     ("quirks", "options", "expected", "words"),
     [
-        (["today", "own-fence"], (), Exit.OK, "in your own way"),
+        (["today", "own-fence"], (), Exit.BROKEN, "FAIL (changed)"),
+        (["today", "own-fence"], ("--accept",), Exit.OK, "in your own way"),
         (["today"], (), Exit.BROKEN, "so expired-fence is not fixed"),
-        (["today", "own-fence"], ("--no-search",), Exit.UNDETERMINED, "only the search can judge"),
-        (["today", "own-fence", "harmful"], ("--no-search",), Exit.BROKEN, OF_THE_BUG[1]),
+        (["today"], ("--accept",), Exit.BROKEN, "Nothing was accepted"),
+        (["today", "expired-fence"], ("--no-search",), Exit.UNDETERMINED, "only the search can"),
     ],
 )
-def test_only_harm_judges_a_call_in_the_circumstances_of_an_own_fix(
+def test_an_own_fix_is_accepted_like_any_change_once_its_harm_is_gone(
     conformed, monkeypatch, quirks, options, expected, words
 ):
     monkeypatch.setattr(bug_budgets, "RAISED", 1)
@@ -142,7 +225,7 @@ def test_harm_leads_the_verdict_on_an_own_fix_and_no_budget_is_praised(conformed
 
     _, said = conformed(["today", "harmful"], scenarios=OF_THE_BUG, **settings)
 
-    assert re.search(f"FAIL .*so expired-fence is not fixed.*Also failed: {OF_THE_BUG[1]}", said)
+    assert re.search(f"FAIL .*so expired-fence is not fixed.*Also failed: .*{OF_THE_BUG[1]}", said)
     assert "no new harm" not in said
 
 
@@ -151,7 +234,7 @@ def test_a_variation_that_is_cut_off_is_named_and_not_counted(conformed, monkeyp
     monkeypatch.setattr(bug_budgets, "MOST_STATES", 10)
     settings = {**TODAY, "fixed": ["expired-fence:own"]}
 
-    code, said = conformed(["today", "own-fence"], scenarios=OF_THE_BUG, **settings)
+    code, said = conformed(["today", "own-fence"], "--accept", scenarios=OF_THE_BUG, **settings)
 
     assert (code, "no new harm in 3 budgets" in said) == (Exit.OK, True), said
     assert said.count("(for the fix of expired-fence): cut off") == 2

@@ -49,6 +49,11 @@ def seal_too_short(original, front, roll, end, *given):
     return original(front, roll, max(roll.start_offset, end - 1), *given)
 
 
+def seal_later(original, front, roll, end, size, sealed_at, *given):
+    """Seal a segment with another time, which harms nobody."""
+    return original(front, roll, end, size, sealed_at + 1, *given)
+
+
 def clear_roll(original, front, roll, *given):
     """Fix `expired-fence`, but unlike our fix still answer with the error."""
     after, reply = original(front, roll, *given)
@@ -81,12 +86,13 @@ class Quirky:
         self.adapter = reference_adapter(operations)
         if "today" in quirks:  # the other quirks are the bugs that it has fixed
             release = next((NAMED[it] for it in quirks if it != "today" and it in NAMED), OLDEST)
-            fixed = read_fixes([it for it in quirks if it in BUGS], Path(), release)
+            fixed = read_fixes(
+                [it for it in quirks if it.partition(":")[0] in BUGS], Path(), release
+            )
             today = Today(release=release)
             self.adapter = todays_adapter(today, fixed.repairs, local_fixes_of(fixed))
-            wrappers = [clear_roll] * ("own-fence" in quirks) + [seal_too_short] * (
-                "harmful" in quirks
-            )
+            named = {"own-fence": clear_roll, "late": seal_later, "harmful": seal_too_short}
+            wrappers = [wrapper for quirk, wrapper in named.items() if quirk in quirks]
             todays = self.adapter.operations
             own = wrap_operation(todays["record_fence"], tuple(wrappers))
             self.adapter.operations = {**todays, "record_fence": own}

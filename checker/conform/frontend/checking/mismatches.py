@@ -8,7 +8,8 @@ the run, so the failures of one bug in many scenarios fall into one group.
 In a `PathChange`, `before` is the allowed value, and `after` is the observed one.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cache
@@ -50,11 +51,16 @@ Outcome = Literal[
     "inconclusive",
 ]
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+DIFFERENCES: frozenset[Outcome] = frozenset({"fail/reply", "fail/effect", "fail/state"})
+"""The outcomes in which a call has ended, but not as the reference does."""
+FAILURES: frozenset[Outcome] = DIFFERENCES | {"fail/crash"}
+BREAKDOWNS: frozenset[Outcome] = frozenset({"error/exit", "error/timeout", "error/protocol"})
+"""The outcomes after which the adapter has to be started again."""
 PLACES = 12
 """How many differing fields a report of a mismatch lists at most."""
 ALLOWED = 6
 """How many of the allowed messages a report of a mismatch prints at most."""
-WIDTH = 400
+WIDTH, SHORT = 400, 40
 REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
     "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
     "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
@@ -159,6 +165,11 @@ class CallMismatch:
         )
 
     @property
+    def symptom(self) -> str:
+        """The signature, and how the values differ."""
+        return f"{self.signature}: {self.difference}"
+
+    @property
     def compared(self) -> tuple[object, object]:
         """The allowed and the observed value of the first wrong field, or of the whole message."""
         if self.places:
@@ -166,11 +177,16 @@ class CallMismatch:
         return next(iter(self.allowed), ABSENT), self.observed
 
     @property
-    def difference(self) -> str:
-        """How those values differ, such as `expected no_replicas, got a crash`."""
+    def kinds(self) -> tuple[str, str]:
+        """A word or two for each of those values."""
         allowed, observed = self.compared
-        expected = describe_kind(allowed, observed)
         got = "a crash" if self.outcome == "fail/crash" else describe_kind(observed, allowed)
+        return describe_kind(allowed, observed), got
+
+    @property
+    def difference(self) -> str:
+        """How they differ, such as `expected no_replicas, got a crash`. Files store this."""
+        expected, got = self.kinds
         if got == expected:
             got = f"another {got}"
         return f"expected {expected}, got {got}" if self.allowed else self.outcome
@@ -185,7 +201,6 @@ class CallMismatch:
         yield f"{self.outcome} {when} {where}: {self.text}"
         if self.rule_id:
             yield f"  {self.rule_id}: {sentence_of(self.rule_id)}"
-            yield f"  {harm_sentence(self.rule_id)}"
         if self.outcome == "fail/state":
             many = len(self.allowed)
             which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
@@ -203,6 +218,24 @@ class CallMismatch:
             yield f"  observed: {format_truncated(self.observed)}"
         for number, each in enumerate(self.allowed[:ALLOWED], 1):
             yield f"  allowed {number} of {len(self.allowed)}: {format_truncated(each)}"
+
+
+def traits_of(mismatch: CallMismatch) -> set[object]:
+    """Return the traits of a difference. Those that share one have the same cause."""
+    traits: set[object] = {mismatch.op, (mismatch.op, mismatch.rule_id)}
+    # Calls that share code, such as `record_fence` and `record_seal`, break a rule in one field.
+    if path := first_diff_path(mismatch.places):
+        traits.add((mismatch.rule_id, path))
+    return traits
+
+
+def common_causes(traits: Sequence[AbstractSet[object]]) -> list[frozenset[object]]:
+    """Return a value for each set of traits, which is equal for sets that a chain of them joins."""
+    cause_of: dict[object, frozenset[object]] = {}
+    for own in traits:
+        joined = frozenset(own).union(*(cause_of.get(trait, ()) for trait in own))
+        cause_of |= dict.fromkeys(joined, joined)
+    return [cause_of[next(iter(own))] for own in traits]
 
 
 def describe_kind(value: object, other: object) -> str:
@@ -230,10 +263,10 @@ def difference_in_words(difference: PathChange) -> str:
     return f"{with_short_ids(difference.path)}: {allowed} is allowed, {observed_value} came"
 
 
-def format_truncated(value: object) -> str:
+def format_truncated(value: object, width: int = WIDTH) -> str:
     """Format a value on one line, truncated if it is long."""
     text = phrases.format_compactly(value) or phrases.in_words(value)
-    return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
+    return text if len(text) <= width else text[: width - 3] + "..."
 
 
 def format_value(value: object) -> str:
@@ -268,21 +301,24 @@ def summarise(mismatch: CallMismatch) -> str:
     call = mismatch.op or "the conversation"
     if mismatch.rule_id_of_symptom:
         return f"{call}: the view applies the command {mismatch.command} wrongly"
-    expected, is_compared, got = mismatch.difference.partition(", got ")
     # After an error such as a timeout, there are no two values to compare.
-    if not is_compared:
-        return f"{call}: {mismatch.difference}, {mismatch.text}"
+    if not mismatch.allowed:
+        return f"{call}: {mismatch.outcome}, {mismatch.text}"
+    expected, got = mismatch.kinds
+    if expected == got:  # such as two strings, where only the values say something
+        expected, got = (format_truncated(value, SHORT) for value in mismatch.compared)
     if mismatch.outcome == "fail/effect" and path == "effect":
         should, did = map(phrases.as_verb_phrase, mismatch.compared)
         return f"{call}: it should {should}, and not {did}"
     where = "" if path in {"", "reply", "effect"} else f" in {path}"
-    return f"{call}: {expected}{where}, got {got}"
+    return f"{call}: expected {expected}{where}, got {got}"
 
 
 def harm_sentence(rule_id: str) -> str:
-    """Return a sentence on the harm that users may see if a frontend breaks a rule."""
+    """Return a guess at the harm of breaking a rule, for a run without a search."""
     found = harm_sentences()
-    return f"A user may see: {found.get(rule_id) or found[rule_id.partition('-')[0]]}."
+    harm = found.get(rule_id) or found[rule_id.partition("-")[0]]
+    return f"A user may see, if this is a mistake: {harm}."
 
 
 @cache

@@ -160,10 +160,10 @@ def step_lines(steps: Sequence[Step], replies: Mapping[int, object], wrong: int)
         mark = "  <- not allowed" if index == wrong else ""
         faults = "".join(map(_format_fault, step.faults)) if isinstance(step, BrokerCall) else ""
         number = f"{index + 1:>{len(str(len(steps)))}}"
-        yield f"{number}. {_describe_step(step)}{text and f': {text}'}{faults}{mark}"
+        yield f"{number}. {describe_step(step)}{text and f': {text}'}{faults}{mark}"
 
 
-def _describe_step(step: Step) -> str:
+def describe_step(step: Step) -> str:
     """Describe one step of a scenario in a line."""
     match step:
         case BrokerCall(broker, op, args):

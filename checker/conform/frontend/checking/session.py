@@ -9,6 +9,9 @@ mismatch.
 For example, a call may leave the next offset at 5 or at 7, and replies `ok` either way. Both states
 are kept, until the next produce reserves offset 7 and so rules out the first.
 
+After a change that the user has accepted, the reference takes over the state that the frontend
+shows. So the later calls are compared like any others.
+
 The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
 also the frontend's requests, and L3 also its state. An adapter with its own hash is an *oracle*:
 the reference asks it for key positions and broker rankings.
@@ -20,6 +23,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import compress
+from typing import NamedTuple, cast
 
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
@@ -31,8 +35,9 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     planned_ranges,
     predict_once,
 )
+from malachi_model.checker.conform.frontend.checking.changes import Accepts, Change, fingerprint_of
 from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
-from malachi_model.checker.conform.frontend.checking.circumstances import Circumstances
+from malachi_model.checker.conform.frontend.checking.journals import Journal, JournalPast
 from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import Applied, CallMismatch
@@ -47,6 +52,7 @@ from malachi_model.checker.conform.frontend.checking.pages import next_page_args
 from malachi_model.checker.conform.frontend.checking.refreshes import Refresh
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
 from malachi_model.checker.conform.frontend.checking.steps import (
+    EPOCH,
     BrokerCall,
     Fork,
     Load,
@@ -70,7 +76,11 @@ from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError
-from malachi_model.checker.conform.transport.reported_state import encode_state, encode_state_text
+from malachi_model.checker.conform.transport.reported_state import (
+    State,
+    encode_state,
+    encode_state_text,
+)
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
 from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
@@ -81,9 +91,10 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
     WIRE_OPERATIONS,
 )
 from malachi_model.checker.model.malachi.calls.wire_values import codec_of
-from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
+from malachi_model.checker.support.differences import differences
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
 
 TEXT = "shows a state that is not allowed"
@@ -104,6 +115,18 @@ def greet(channel: Channel, limits: Limits) -> Welcome:
     return welcome
 
 
+class Ending(NamedTuple):
+    """A call that has ended."""
+
+    step: BrokerCall
+    call: CallInput
+    before: PossibleState
+    checker: CallChecker
+    after: tuple[PossibleState, ...]
+    """The states in which the reference ends it, after the same messages as far as it can."""
+    received: Message
+
+
 class AdapterSession:
     """One run of a scenario against an adapter.
 
@@ -119,10 +142,10 @@ class AdapterSession:
         level: Level = "L3",
         knowledge: OracleAnswers | None = None,
         repairs: Repairs = NONE,
-        own_ways: Sequence[DeclaredFix] = (),
+        accepts: Accepts | None = None,
     ) -> None:
         self._repairs = repairs
-        self._circumstances = Circumstances(own_ways, repairs, level)
+        self._accepts = accepts
         self._channel = channel
         self._welcome = welcome
         self._level = level
@@ -137,6 +160,8 @@ class AdapterSession:
         """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
         self._follows_refreshes = bool(repairs.today) and "no-replay" in repairs.all_names
         self._refreshes: defaultdict[str, Refresh] = defaultdict(Refresh)
+        self._journal_pasts: dict[str, JournalPast | None] = {}
+        """None for a frontend that was loaded with its journal."""
         self._usual_reply: object = None
         """The reference's own reply to the latest call."""
         self._oracle_answers = {} if knowledge is None else knowledge
@@ -148,6 +173,8 @@ class AdapterSession:
         self._step_index = 0
         self._applied: Applied | None = None
         self.calls = 0
+        self.changes: list[Change] = []
+        """The calls that have differed in an accepted way."""
         self.ran = frozenset[str]()
         self.other_choices: set[str] = set()
         """The calls in which the frontend's reply or requests were not the reference's."""
@@ -214,7 +241,7 @@ class AdapterSession:
                 # With this repair, a server recovers only a majority's end, which is the mark too.
                 return self._play_call(replace(step, op="seed_range_state"))
             case BrokerCall():
-                return self._unless_excused(step, self._play_call(step) or self._finish_page(step))
+                return self._play_call(step) or self._finish_page(step)
             case Load():
                 return self._play_load(step)
             case Fork():
@@ -224,17 +251,6 @@ class AdapterSession:
             case OuterEvent():
                 self._environment.apply_event(step)
                 return None
-
-    def _unless_excused(
-        self, step: BrokerCall, mismatch: CallMismatch | None
-    ) -> CallMismatch | None:
-        """Let a call differ in the circumstances of a bug that the user has fixed in their way."""
-        if mismatch is None or not self._circumstances.excuses(step.broker, mismatch):
-            return mismatch
-        self.other_choices.add(step.op)
-        if not (WIRE_OPERATIONS[step.op].is_query and self._circumstances.is_met):
-            self._possible_states.pop(step.broker, None)  # nobody knows its state any more
-        return None
 
     def _play_load(self, step: Load) -> CallMismatch | None:
         """Load a state into a frontend, and check that the frontend then reports this state."""
@@ -248,6 +264,7 @@ class AdapterSession:
         self._check_message(self._channel.exchange(message), "ready")
         self._possible_states[step.broker] = (PossibleState(frontend),)
         self._refreshes[step.broker] = Refresh()
+        self._journal_pasts[step.broker] = None if frontend.journal else JournalPast()
         return self._judge_state(step.broker, "load")
 
     def _play_fork(self, step: Fork) -> CallMismatch | None:
@@ -257,7 +274,7 @@ class AdapterSession:
             self._check_message(self._channel.exchange(message), "ready")
             self._possible_states[step.broker] = self._possible_states[step.source]
             self._refreshes[step.broker] = self._refreshes[step.source]
-            self._circumstances.note_fork(step.broker, step.source)
+            self._journal_pasts[step.broker] = self._journal_pasts.get(step.source)
             self._planned[step.broker] = self._planned.get(step.source, frozenset())
         return None
 
@@ -268,6 +285,8 @@ class AdapterSession:
         """
         full = self._usual_reply
         while args := next_page_args(step.args, self._replies.get(self._step_index), full):
+            if self.changes and self.changes[-1].mismatch.step == self._step_index:
+                break  # the pages of another design need not lead there
             if mismatch := self._play_call(replace(step, args=args, faults=())):
                 start = args["offset"] if "offset" in args else tuple(args["cursor"])
                 return replace(mismatch, text=f"{mismatch.text}, in its next page, from {start}")
@@ -288,8 +307,6 @@ class AdapterSession:
         )
         call = CallInput(operation, reference_args, step.faults, step.now)
         checker = self._new_call_checker(call, states, step.broker)
-        backend = self._environment.backend
-        self._circumstances.note_call(step.broker, call, states[0], backend, checker.usual)
         args = encoded(operation, adapter_args)
         message = messages.call_message(
             self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state
@@ -306,12 +323,32 @@ class AdapterSession:
         self._environment.backend = checker.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
-        if checker.mismatch is not None:
-            mismatch = replace(checker.mismatch, broker=step.broker)
-            mismatch = with_specific_spec_rule(mismatch, states[0].front, reference_args)
-            return replace(
-                mismatch, suspects=suspected_bugs(mismatch, states[0].front, reference_args)
-            )
+        if (past := self._journal_pasts.get(step.broker)) is not None:
+            before, ours = states[0].front, checker.usual.front
+            self._journal_pasts[step.broker] = past.after(before, ours, checker.accepted)
+        ending = Ending(step, call, states[0], checker, ended, received)
+        mismatch = self._judge_messages(ending) or self._judge_state_after(ending)
+        if step.op in {"open", "take_journal"}:
+            self._journal_pasts[step.broker] = JournalPast()
+        return mismatch and self._unless_accepted(mismatch, ending)
+
+    def _judge_messages(self, ending: Ending) -> CallMismatch | None:
+        """Return the mismatch in the requests or the reply of a call, if there is one."""
+        mismatch, broker = ending.checker.mismatch, ending.step.broker
+        if mismatch is None:
+            return None
+        before, args = ending.before.front, ending.call.args
+        if (mismatch.op, mismatch.outcome) == ("take_journal", "fail/reply") and any(
+            self._are_journals_alike(broker, before, ours, mismatch.observed)
+            for ours in mismatch.allowed
+        ):
+            return None
+        mismatch = with_specific_spec_rule(replace(mismatch, broker=broker), before, args)
+        return replace(mismatch, suspects=suspected_bugs(mismatch, before, args))
+
+    def _judge_state_after(self, ending: Ending) -> CallMismatch | None:
+        """Keep the states in which an allowed call may end, and check the one that is shown."""
+        step, call, (before, _), checker, ended, received = ending
         if not ended:
             # The call had invalid arguments, after which the frontend's state is unspecified.
             self._possible_states.pop(step.broker, None)
@@ -319,22 +356,74 @@ class AdapterSession:
         # Track the offsets that no store has confirmed, for `_unknown_end_behaviours`.
         planned = self._planned.get(step.broker, frozenset())
         if planned or step.op == "produce_plan":
-            before, after = states[0].front, ended[0].front
             self._planned[step.broker] = planned_ranges(
-                step.op, reference_args, before, after, planned
+                step.op, call.args, before, ended[0].front, planned
             )
-        is_open_refused = is_open and ended[0].front is self._oracles.blank
+        is_open_refused = step.op == "open" and ended[0].front is self._oracles.blank
         if not is_open_refused:
             self._possible_states[step.broker] = ended
-        # The requests and the reply were right, which leaves the state to check.
         if self._replies_have_state and received["type"] == "reply":
-            state_mismatch = self._judge_reply_state(step.broker, step.op, received)
+            mismatch = self._judge_reply_state(step.broker, step.op, received)
         else:
-            state_mismatch = None if is_open_refused else self._judge_state(step.broker, step.op)
-        if state_mismatch is None:
-            return None
-        return with_specific_spec_rule(
-            state_mismatch, states[0].front, reference_args, *checker.replies
+            mismatch = None if is_open_refused else self._judge_state(step.broker, step.op)
+        return mismatch and with_specific_spec_rule(mismatch, before, call.args, *checker.replies)
+
+    def _unless_accepted(self, mismatch: CallMismatch, ending: Ending) -> CallMismatch | None:
+        """Go on after an accepted change, from the state that the frontend shows."""
+        step, _, before, checker, ended, _ = ending
+        if self._accepts is None or mismatch.outcome not in mismatches.DIFFERENCES:
+            return mismatch
+        # After another reply to `open`, there may be no frontend to ask or to call.
+        is_open = step.op != "open" or mismatch.outcome == "fail/state"
+        shown = self._shown_state(mismatch, ending) if is_open and self._level == "L3" else None
+        written = differences(self._comparison.visible_state(before.front), shown) if shown else ()
+        requests = checker.requests if self._level >= "L2" else ()
+        fingerprint = fingerprint_of(step, requests, checker.replies, written)
+        change = Change(replace(mismatch, step=self._step_index), fingerprint)
+        if not self._accepts(change):
+            return mismatch
+        self.changes.append(change)
+        # What no adapter shows is either as our call leaves it, or as it was.
+        states = ended if step.op == "open" else tuple(dict.fromkeys((*ended, before)))
+        if shown is not None:
+            visible = self._comparison.visible_state
+            closest = min(states, key=lambda it: len(differences(visible(it.front), shown)))
+            states = (closest._replace(front=self._comparison.with_state(closest.front, shown)),)
+        self._possible_states[step.broker] = states
+        if not is_open:
+            del self._possible_states[step.broker]
+        return None
+
+    def _shown_state(self, mismatch: CallMismatch, ending: Ending) -> State:
+        """Return the state of a frontend after a call that differs. Raises MalformedError."""
+        if isinstance(mismatch.observed, State):
+            return mismatch.observed
+        if self._replies_have_state and "state" in ending.received:
+            return self._comparison.decode_state(ending.received["state"])
+        message = messages.snapshot_message(self._next_id(), ending.step.broker)
+        received = self._channel.exchange(message)
+        self._check_message(received, "state", "value")
+        return self._comparison.decode_state(received["value"])
+
+    def _are_journals_alike(
+        self, broker: str, front: Frontend, ours: object, theirs: object
+    ) -> bool:
+        """Return whether replaying a frontend's journal does what replaying ours does."""
+        past, backend = self._journal_pasts.get(broker), self._environment.backend
+        # With `no-replay` a refresh uses the journal in another way, which `Refresh` follows.
+        if past is None or "no-replay" in self._repairs.all_names:
+            return False
+
+        def replay(view: View, journal: Journal) -> View:
+            call = CallInput(WIRE_OPERATIONS["replay_journal"], {"commands": journal}, (), EPOCH)
+            state = PossibleState(replace(front, view=view))
+            return next(
+                allowed_behaviours(call, state, backend, predict_once, self._repairs)
+            ).front.view
+
+        are_on = isinstance(ours, tuple) and isinstance(theirs, tuple)
+        return are_on and past.are_alike(
+            cast("Journal", ours), cast("Journal", theirs), front.view, replay
         )
 
     def _note_applied(self, step: BrokerCall, before: Frontend, checker: CallChecker) -> None:
@@ -417,6 +506,7 @@ class AdapterSession:
             self._replies_have_state,
             partial(self._expected_reply, broker),
             repairs,
+            goes_on=self._accepts is not None,
         )
 
     def _keeping_newer_topics(
@@ -568,6 +658,13 @@ class AdapterSession:
         if fitting := tuple(compress(states, (visible == observed for visible in allowed))):
             self._possible_states[broker] = fitting
             return None
+        for state, ours in zip(states, allowed, strict=True):
+            if replace(ours, journal=observed.journal) == observed and self._are_journals_alike(
+                broker, state.front, ours.journal, observed.journal
+            ):
+                front = replace(state.front, journal=observed.journal)
+                self._possible_states[broker] = (state._replace(front=front),)
+                return None
         places = mismatches.closest_differences(allowed, observed, "state")
         rule_id = mismatches.rule_id_of_state(op, places[0].path, self._environment.backend.mode)
         return CallMismatch("fail/state", 0, broker, op, TEXT, rule_id, observed, allowed, places)

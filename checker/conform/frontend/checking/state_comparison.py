@@ -6,7 +6,7 @@ segment's `opened_at` becomes None.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import fields, replace
 
 from malachi_model.checker.conform.transport import reported_state
 from malachi_model.checker.conform.transport.channel import ExpectedMessage
@@ -15,9 +15,11 @@ from malachi_model.checker.conform.transport.reported_state import PARTS, State,
 from malachi_model.checker.model.common.terms import Term, to_json_bytes
 from malachi_model.checker.model.common.wire_codecs import Memoized
 from malachi_model.checker.model.malachi.calls.operations import Operation
+from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of_vnode
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
+from malachi_model.reference.vnodes import View, route
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 
@@ -36,6 +38,21 @@ class ExpectedState(ExpectedMessage):
         # Cut off the closing brace, and append the state as the last field.
         before, text = to_json_bytes(self._before)[:-1], encode_state_text(self._front)
         return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
+
+
+def _differing(one: State | Metadata, other: State | Metadata) -> list[str]:
+    names = (field.name for field in fields(other))
+    return [name for name in names if getattr(one, name) != getattr(other, name)]
+
+
+def _with_metadata(view: View, merged: Metadata, names: list[str]) -> View:
+    """Return a view in which each vnode has its part of some fields of the merged metadata."""
+    parts = {}
+    for vnode, held in view.vnodes.items():
+        migrating = frozenset(topic for topic in merged.migrating if route(view, topic) == vnode)
+        owned = metadata_of_vnode(merged, vnode, view, migrating)
+        parts[vnode] = replace(held, **{name: getattr(owned, name) for name in names})
+    return replace(view, vnodes=view.vnodes.update(parts))
 
 
 class StateComparison:
@@ -64,6 +81,15 @@ class StateComparison:
     def visible_state(self, frontend: Frontend) -> State:
         """Return a frontend's state without the fields that the adapter cannot report."""
         return self._mask_state(reported_state.state_of(frontend))
+
+    def with_state(self, frontend: Frontend, shown: State) -> Frontend:
+        """Return a frontend with the fields that an adapter has shown. It keeps its other ones."""
+        ours = self.visible_state(frontend)
+        parts = {name: getattr(shown, name) for name in _differing(ours, shown)}
+        if "view" in parts:
+            names = _differing(ours.view, shown.view)
+            parts["view"] = _with_metadata(frontend.view, shown.view, names)
+        return replace(frontend, **parts)
 
     def mask_operation(self, operation: Operation) -> Operation:
         """Return the operation, changed so that its reply omits what the adapter cannot report.

@@ -93,8 +93,12 @@ class CallChecker:
         is_shown: bool,
         last: LastFun,
         repairs: Repairs,
+        *,
+        goes_on: bool = False,
     ) -> None:
         self._repairs = repairs
+        self._goes_on = goes_on
+        """Whether a call that differs is played to its end, since the user may accept that."""
         self._call = asked
         self.backend = backend
         self._level = level
@@ -112,7 +116,7 @@ class CallChecker:
         self._has_own_order = False
         """Whether the reply is a list in another order than the reference's."""
         self._reorder = reorder
-        self._requests: list[Effect] = []
+        self.requests: list[Effect] = []
         self._faults = environment.FaultSchedule(asked.faults)
         self._prediction: Prediction | None = None
         """The message that the adapter should send next, and its decoded content."""
@@ -140,7 +144,7 @@ class CallChecker:
         """
         if self.mismatch is not None:
             return None
-        behaviour, index = self._candidates[0], len(self._requests)
+        behaviour, index = self._candidates[0], len(self.requests)
         if index < len(behaviour.exchanges) and not self._accepts_any_request:
             asked = behaviour.exchanges[index].effect
             message = effect_message(
@@ -194,14 +198,14 @@ class CallChecker:
         if isinstance(effect, environment.PolicyEffect):
             # A lookup changes nothing, so it is allowed at any time.
             return self.backend.policies.get(effect.name)
-        if self.mismatch is not None:
+        if self.mismatch is not None and not self._goes_on:
             # The call has failed already. Errors lead the adapter to its end.
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
         if self._accepts_any_request or not self._accept_request(effect):
             return self._answer_unexpected(kind, effect)
-        self._requests.append(effect)
+        self.requests.append(effect)
         fault = self._faults.next_fault(kind, effect)
-        index = len(self._requests) - 1
+        index = len(self.requests) - 1
         exchange = self._candidates[0].exchanges[index]
         self._remember_read(effect, exchange.answer, fault)
         if len(self._candidates) > 1:
@@ -218,19 +222,19 @@ class CallChecker:
 
         No mismatch is recorded below level L2, or if the specification leaves this request open.
         """
-        if self._level in {"L0", "L1"} or self._is_optional(effect):
-            self._accepts_any_request = True
-            self._requests.append(effect)
-            fault = self._faults.next_fault(kind, effect)
-            view = self._candidates[0].front.view
-            performed = environment.perform_request(
-                self.backend, effect, fault, view, self._call.now
-            )
-            self.backend = performed.backend
-            self._remember_read(effect, performed.answer, fault)
-            return performed.answer
-        self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
-        return self._answer_to(kind, effect)
+        is_checked = self._level not in {"L0", "L1"} and self.mismatch is None
+        if is_checked and not self._is_optional(effect):
+            self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
+            if not self._goes_on:
+                return self._answer_to(kind, effect)
+        self._accepts_any_request = True
+        self.requests.append(effect)
+        fault = self._faults.next_fault(kind, effect)
+        view = self._candidates[0].front.view
+        performed = environment.perform_request(self.backend, effect, fault, view, self._call.now)
+        self.backend = performed.backend
+        self._remember_read(effect, performed.answer, fault)
+        return performed.answer
 
     def _is_optional(self, effect: Effect) -> bool:
         """Return whether the adapter may send this request although the reference does not.
@@ -261,12 +265,12 @@ class CallChecker:
         """
         if self._narrow(self._sending(effect)):
             return True
-        self._allow_other_orders([*self._requests, effect])
+        self._allow_other_orders([*self.requests, effect])
         return self._narrow(self._sending(effect))
 
     def _sending(self, effect: Effect) -> list[Behaviour]:
         """Return the candidates whose next message is this request."""
-        index = len(self._requests)
+        index = len(self.requests)
         return [
             each
             for each in self._candidates
@@ -284,11 +288,11 @@ class CallChecker:
 
         Only orders that match the adapter's requests so far are added.
         """
-        seen = len(self._requests)
+        seen = len(self.requests)
         self._candidates += [
             each
             for each in self._reorder(requests, reply)
-            if [behaviour.effect for behaviour in each.exchanges[:seen]] == self._requests
+            if [behaviour.effect for behaviour in each.exchanges[:seen]] == self.requests
         ]
 
     def finish_call(self, message: messages.Message) -> tuple[PossibleState, ...]:
@@ -320,9 +324,7 @@ class CallChecker:
         if not self._has_valid_arguments or not self.replies:
             return False
         usual = [exchange.effect for exchange in self.usual.exchanges]
-        return (
-            self._has_own_order or self.usual.reply not in self.replies or usual != self._requests
-        )
+        return self._has_own_order or self.usual.reply not in self.replies or usual != self.requests
 
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
@@ -336,16 +338,18 @@ class CallChecker:
             names.append("digest")  # an adapter may send it unasked
         messages.check_fields(message, "id", *names)
         check_message_id(message, self._call_id)
+        if self.mismatch is not None and not self._goes_on:
+            return
+        if kind == "crash":
+            self._check_crash(message)
+            return
+        operation = self._call.operation
+        observed = operation.reply.decode(message["value"], "reply")
+        # In one process, a codec may return the very value that it encoded last.
+        self.replies = (operation.settle(as_transmitted(observed)),)
+        self._has_own_order = operation.name in LISTS.calls and observed not in self.replies
         if self.mismatch is None:
-            if kind == "crash":
-                self._check_crash(message)
-            else:
-                operation = self._call.operation
-                observed = operation.reply.decode(message["value"], "reply")
-                # In one process, a codec may return the very value that it encoded last.
-                self.replies = (operation.settle(as_transmitted(observed)),)
-                self._has_own_order = operation.name in LISTS.calls and observed not in self.replies
-                self._check_reply(*self.replies)
+            self._check_reply(*self.replies)
 
     def _check_crash(self, message: messages.Message) -> None:
         """Record a mismatch for a crash, unless the crash is an allowed way to refuse.
@@ -366,7 +370,7 @@ class CallChecker:
         if self._accept_reply(observed):
             return
         # The alternatives that cost more to compute are tried only now.
-        self._allow_other_orders(self._requests, observed)
+        self._allow_other_orders(self.requests, observed)
         is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
         if is_accepted or self._accept_invalid_input():
             return
@@ -382,7 +386,7 @@ class CallChecker:
         ignores_requests = self._checks_only_reply()
         same = (each for each in self._candidates if each.reply == observed)
         found = [
-            each for each in same if ignores_requests or len(each.exchanges) == len(self._requests)
+            each for each in same if ignores_requests or len(each.exchanges) == len(self.requests)
         ]
         return self._narrow(found)
 
@@ -422,12 +426,12 @@ class CallChecker:
     def _may_reply_now(self) -> bool:
         """Return whether the call may reply now, with no further command, append or read."""
         return self._checks_only_reply() or any(
-            len(each.exchanges) == len(self._requests) for each in self._candidates
+            len(each.exchanges) == len(self.requests) for each in self._candidates
         )
 
     def _record_mismatch(self, outcome: Outcome, observed: object, reason: str) -> None:
         """Record a mismatch, with the allowed messages and the rule that it breaks."""
-        index = len(self._requests)
+        index = len(self.requests)
         is_effect = outcome == "fail/effect"
         predicted = (
             predicted_message(each, index) if is_effect else each.reply for each in self._candidates

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.conform.frontend.reports.summary import Summary
+from malachi_model.checker.conform.frontend.reports.summary import CHANGED, HARM, Summary
 from malachi_model.checker.conform.frontend.reports.terminal import CHECKED, missing_calls_phrase
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with, release_title
@@ -25,6 +25,9 @@ from malachi_model.checker.support.verdicts import (
     conclude,
 )
 from malachi_model.checker.support.wording import counted, listed
+from malachi_model.reference.releases import release_for
+
+RANKS = {HARM: 0, CHANGED: 2}
 
 
 def conclusion_of(summary: Summary) -> Conclusion:
@@ -42,17 +45,21 @@ def conclusion_of(summary: Summary) -> Conclusion:
         items += _parts_of_scopes(summary)
         items += _untried_repairs(summary)
         items += summary.search.items
-    if summary.fixed.own_ways:  # what a client suffers says more about such a fix than a mismatch
-        items.sort(key=lambda item: item is not summary.search.violation)
+    # The first failure names the outcome, so a mere change must not stand before a worse one.
+    items.sort(key=lambda item: RANKS.get(item.kind, 1) if isinstance(item, Failed) else 1)
     claim = f"the frontend conforms at {summary.level}, which checks {CHECKED[summary.level]}"
-    if summary.known_count:
-        claim += f", apart from {counted(summary.known_count, 'known failure')}"
+    apart = {"known failure": summary.known_count, "accepted change": len(summary.changes)}
+    if any(apart.values()):
+        claim += f", apart from {listed([counted(n, name) for name, n in apart.items() if n])}"
     if any(isinstance(item, Passed) for item in summary.search.items):
         claim += ", and the search finds no new harm"
     protocol = release_title(summary.release) if summary.release else protocol_with(summary.repairs)
     if summary.fixed:
         protocol += f"; {summary.fixed.title}"
     checklist = Checklist(protocol, claim, items, summary.search.limits, _next_step(summary))
+    if summary.accepts_into:
+        advice = _after_accepting(summary, has_passed=conclude(checklist).verdict == "PASS")
+        checklist = replace(checklist, next_step=f"{advice} {checklist.next_step}".strip())
     conclusion = conclude(checklist)
     # Only a pass names every untested item, and no declared fix may go unmentioned.
     said = "\n".join(conclusion.lines[1:])
@@ -71,7 +78,8 @@ def _scenarios(summary: Summary) -> Iterator[Item]:
     """Yield an item for each cause of failure, for the passes, and for the undecided scenarios."""
     for cause in summary.causes:
         # The title of a known failure that now passes begins with its scenario.
-        yield Failed(cause.first.id, cause.title.removeprefix(f"{cause.first.id} "))
+        title = cause.title.removeprefix(f"{cause.first.id} ")
+        yield Failed(cause.first.id, title, CHANGED if cause.is_change else "")
     if passed := summary.counts.get("pass"):
         yield Passed("the scenarios", passed, "scenario")
     untested = [each.result for each in summary.untested]
@@ -149,8 +157,36 @@ def _untried_repairs(summary: Summary) -> Iterator[Untested]:
             yield Untested(name, "not selected", is_optional=True)
 
 
+def _after_accepting(summary: Summary, *, has_passed: bool) -> str:
+    """Return what has become of `--accept`."""
+    if not has_passed:
+        return "Nothing was accepted, since that takes a pass with a finished search."
+    if new := sum(found.is_new for found in summary.changes):
+        entries = counted(new, "new change")
+        return f"Give the reason for {entries} in {summary.accepts_into}, and commit that file."
+    return "There was nothing new to accept."
+
+
 def _next_step(summary: Summary) -> str:
     """Return the advice that follows the verdict, or an empty string."""
+    if summary.search.violation:
+        return summary.search.advice
+    if summary.causes:
+        return _after_a_difference(summary)
+    if any(each.result.missing for each in summary.untested):
+        return "Add the missing calls to the adapter, or select less with --profile or --only."
+    if summary.weighed and any(not item.is_optional for item in summary.unmet):
+        return "Widen the selection, or leave out the options that select nothing."
+    return summary.search.advice
+
+
+def _after_a_difference(summary: Summary) -> str:
+    fitting = release_for(summary.version) if summary.release and summary.version else None
+    if fitting and fitting != summary.release:
+        return (
+            f"Your checkout has the version {summary.version}, for which we have the rules of"
+            f" {fitting.version}. Choose those with `--protocol {fitting.version}`."
+        )
     if bugs := summary.fixed.without_own_ways(summary.undeclared):
         fixed = summary.fixed.with_entries(f"{bug}:A" for bug in bugs)
         return (
@@ -158,16 +194,14 @@ def _next_step(summary: Summary) -> str:
             f" you meant that, declare `{fixed.setting}`, and see `malachi-model findings"
             f' {bugs[0]}` for what else it needs. For a fix of your own, write "{bugs[0]}:own".'
         )
-    if summary.causes:
-        advice = "Repeat a failure with the command after `See it again:`."
-        if summary.is_today:
-            advice += (
-                " Check that `fixed` names exactly the bugs that you have fixed, as"
-                ' "BUG:own" if your fix is not ours.'
-            )
-        return advice
-    if any(each.result.missing for each in summary.untested):
-        return "Add the missing calls to the adapter, or select less with --profile or --only."
-    if summary.weighed and any(not item.is_optional for item in summary.unmet):
-        return "Widen the selection, or leave out the options that select nothing."
-    return summary.search.advice
+    advice = "Repeat a failure with the command after `See it again:`."
+    if summary.search.is_clean and all(cause.is_change for cause in summary.causes):
+        advice = (
+            "The search has found no new harm, which does not prove the change right. If you"
+            " meant it, run this command again with --accept."
+        )
+    elif summary.release and not summary.version:
+        advice += " If your frontend follows another release, name that with --protocol."
+    if summary.fixed.entries:
+        advice += ' For a fix that is not ours, write "BUG:own" in `fixed`.'
+    return advice

@@ -5,7 +5,6 @@ from pathlib import Path
 from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import (
     UNDETERMINED,
-    Rerun,
     Summary,
     result_title,
 )
@@ -33,7 +32,7 @@ def write_junit(summary: Summary, path: Path) -> None:
         facts[f"cause {number}"] = f"{group.title} ({group.scenario_count_text})"
     passed = [each for each in summary.weighed if each.is_expected]
     reported = (*summary.failed, *passed, *summary.untested)
-    cases += (_test_case(each, summary.rerun) for each in reported)
+    cases += (_test_case(each, summary) for each in reported)
     cases += (Case(item.name, "not tested", skipped=item.reason) for item in summary.unmet)
     for bug, count in summary.bugs_met.items():
         reason = f"expected failure in {counted(count, 'scenario')}"
@@ -45,7 +44,7 @@ def write_junit(summary: Summary, path: Path) -> None:
     write_file(path, junit_report(conclusion_of(summary), suites, *facts.items(), is_strict=True))
 
 
-def _test_case(checked: CheckedResult, rerun: Rerun) -> Case:
+def _test_case(checked: CheckedResult, summary: Summary) -> Case:
     """Return the JUnit test case for the result of one scenario."""
     result, failures, skipped = checked.result, [], None
     if checked.is_expected and checked.known is not None:
@@ -54,7 +53,7 @@ def _test_case(checked: CheckedResult, rerun: Rerun) -> Case:
         skipped = result.note
     elif result.outcome.startswith("error/") or not checked.is_expected:
         titles = (result_title(checked, each) for each in checked.unknown or (None,))
-        text = "\n".join(failure_with_rerun(checked, rerun))
+        text = "\n".join(failure_with_rerun(checked, summary.rerun, guesses=summary.guesses))
         failures = [Failure("; ".join(titles), result.outcome, text)]
     group = "+".join(result.scenario.reported_profiles)
     return Case(result.scenario.id, group, failures, skipped, result.seconds)

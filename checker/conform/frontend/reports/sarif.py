@@ -160,7 +160,8 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     """Return the message of a SARIF result. GitHub may show only its first sentence."""
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
-    lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
+    details = group.lines(summary.rerun, guesses=summary.guesses)
+    lines = [f"{group.title}.", *details, f"Shown by {', '.join(names)}"]
     return "\n".join(lines)
 
 

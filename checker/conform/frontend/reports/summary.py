@@ -22,11 +22,18 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.mismatches import (
+    DIFFERENCES,
     OUTCOMES,
     CallMismatch,
     Outcome,
 )
 from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.accepted import (
+    NOTHING_ACCEPTED,
+    Acceptance,
+    FoundChange,
+    Sighting,
+)
 from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
 from malachi_model.checker.conform.frontend.runner.hashes import (
     PLACEMENT,
@@ -39,7 +46,7 @@ from malachi_model.checker.conform.frontend.runner.known_failures import (
     Mistakes,
     SharedDefect,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import LOWER, WALK, ShrunkFailure
+from malachi_model.checker.conform.frontend.runner.suite_run import WALK, ShrunkFailure
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
@@ -58,7 +65,7 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Untested,
 )
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.releases import Release
 from malachi_model.spec.clauses import sentence_of
 
@@ -186,6 +193,8 @@ MENDED = "Take the entry off the list, or let --write-known write the list again
 """The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
 """The outcomes that are neither a pass nor a failure of the frontend."""
+HARM, CHANGED = "harm", "changed"
+"""The kinds of failure: a run shows what a client suffers, or a call only differs."""
 
 
 class SearchResults(NamedTuple):
@@ -193,6 +202,12 @@ class SearchResults(NamedTuple):
 
     items: tuple[Item, ...] = ()
     lines: tuple[str, ...] = ()
+    brief: tuple[str, ...] = ()
+    """The lines of the budgets that do not simply hold."""
+    held: int = 0
+    """The number of those that do."""
+    gone: tuple[str, ...] = ()
+    """The open bugs whose harm the frontend does not do in a budget where the reference does."""
     advice: str = ""
     limits: str = ""
 
@@ -201,15 +216,29 @@ class SearchResults(NamedTuple):
         """The item of its counterexample, if it has one."""
         return next((item for item in self.items if isinstance(item, Failed)), None)
 
+    @property
+    def has_run(self) -> bool:
+        """Whether it has a result, so that no report needs to guess at harm."""
+        return bool(self.held or self.violation)
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether it has finished without new harm."""
+        doubts = (it for it in self.items if isinstance(it, Untested) and not it.is_optional)
+        return bool(self.held) and not self.violation and not any(doubts)
+
     def report_lines(self, *, is_verbose: bool) -> list[str]:
         """Return its part of a report. Only a verbose one lists the budgets that hold."""
-        if is_verbose or not self.lines:
-            return [*self.lines]
-        held = sum(": no violation" in line for line in self.lines)
-        others = (line for line in self.lines if ": no violation" not in line)
-        total = f"search of the machine: no new harm in {counted(held, 'budget')} (-v lists them)"
-        shown = [line for line in others if not line.startswith("functions that never ran")]
-        return [total, *shown] if held and not self.violation else shown
+        lines = [*(self.lines if is_verbose else self.brief)]
+        if self.held and not (self.violation or is_verbose):
+            budgets = counted(self.held, "budget")
+            lines.insert(0, f"search of the machine: no new harm in {budgets} (-v lists them)")
+        if self.gone:
+            lines.append(
+                f"possibly fixed: {listed(self.gone)}, whose harm has gone from a budget. To"
+                f' have that tested, add "{self.gone[0]}:own" to `fixed`.'
+            )
+        return lines
 
 
 NO_SEARCH = SearchResults()
@@ -306,7 +335,15 @@ class FailureGroup:
         rest = [f"and {counted(more, 'other exception')}"] if more > 0 else []
         return (*list(texts)[:CRASHES], *rest)
 
-    def lines(self, rerun: Rerun) -> Iterator[str]:
+    @property
+    def is_change(self) -> bool:
+        """Whether calls only differ, so that `--accept` can accept them."""
+        checked, failure = self.first.weighed, self.first.failure
+        if failure is None:
+            return not checked.result.is_as_accepted
+        return failure.mismatch.outcome in DIFFERENCES and is_ordinary_failure(checked)
+
+    def lines(self, rerun: Rerun, *, guesses: bool = True) -> Iterator[str]:
         """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
         mismatch = self.mismatch
         known = self.first.weighed.known
@@ -314,7 +351,8 @@ class FailureGroup:
             yield f"It was known as `{known.signature}`. {MENDED}"
         if self.rule_id:
             yield f"{self.rule_id}: {sentence_of(self.rule_id)}"
-            yield self.advice or mismatches.harm_sentence(self.rule_id)
+            if self.advice or guesses:
+                yield self.advice or mismatches.harm_sentence(self.rule_id)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
         if mismatch is not None and not self.title.startswith(
@@ -341,11 +379,7 @@ def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple
     firsts = [one.failure.mismatch.first for one in failing if one.failure]
     blamed = {first.command for first in firsts if first.rule_id_of_symptom}
     traits = [{(one.complaint, it) for it in _traits(one, defects, blamed)} for one in failing]
-    cause_of: dict[object, frozenset[object]] = {}
-    for own in traits:
-        joined = frozenset[object](own).union(*(cause_of.get(trait, ()) for trait in own))
-        cause_of |= dict.fromkeys(joined, joined)
-    causes = grouped(zip((cause_of[own.pop()] for own in traits), failing, strict=True))
+    causes = grouped(zip(mismatches.common_causes(traits), failing, strict=True))
     groups = (_as_group(scenarios, defects) for scenarios in causes.values())
     return tuple(sorted(groups, key=lambda group: (group.first.is_behind, -len(group.shown))))
 
@@ -360,18 +394,14 @@ def _traits(scenario: FailingScenario, defects: Mistakes, blamed: set[str]) -> s
     first, defect = scenario.failure.mismatch.first, _defect_of(scenario, defects)
     if defect is not None and defect.rule_id:  # A probe has confirmed it.
         return {defect}
-    if first.outcome not in LOWER:  # A wrong result must not hide a crash or a timeout.
+    if first.outcome not in DIFFERENCES:  # A wrong result must not hide a crash or a timeout.
         return {defect or (first.op, first.outcome)}
     if first.command in blamed:
         applying = f"applying {first.command}"
         is_blamed = bool(first.rule_id_of_symptom)
         return {applying, first.rule_id, (first.op, first.rule_id)} if is_blamed else {applying}
     # A seeded defect that reproduces a failure tells it from other mistakes in the same call.
-    traits: set[object] = {defect or first.op, (first.op, first.rule_id)}
-    # Calls that share code, such as `record_fence` and `record_seal`, break a rule in one field.
-    if path := mismatches.first_diff_path(first.places):
-        traits.add((first.rule_id, path))
-    return traits
+    return mismatches.traits_of(first) - {first.op} | {defect or first.op}
 
 
 def _defect_of(scenario: FailingScenario, defects: Mistakes) -> SharedDefect | None:
@@ -479,6 +509,29 @@ class Summary:
     """The frontend's public functions, if its adapter names them."""
     search: SearchResults = NO_SEARCH
     unstarted_code: Exit = Exit.USAGE
+    acceptance: Acceptance = NOTHING_ACCEPTED
+    accepts_into: Path | None = None
+    """With `--accept`, the file that gets the changes if the run passes."""
+    version: str = ""
+    """The version that the adapter has given for its checkout."""
+
+    @cached_property
+    def changes(self) -> list[FoundChange]:
+        """The accepted changes that the scenarios have shown, and with `--accept` the new ones."""
+        results = (each.result for each in self.weighed)
+        return self.acceptance.found_in(
+            Sighting(result.scenario, change) for result in results for change in result.changes
+        )
+
+    @property
+    def guesses(self) -> bool:
+        """Whether a report says what harm a difference might do, since no search has shown it."""
+        return not self.search.has_run
+
+    @property
+    def differs(self) -> bool:
+        """Whether a call has differed from the reference, even if that is accepted or known."""
+        return bool(self.causes or self.changes or self.known_count)
 
     @property
     def is_today(self) -> bool:

@@ -8,7 +8,7 @@ also the frontend's requests, and L3 also its state. A *profile* is a group of c
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, harm_sentence
 from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
 from malachi_model.checker.conform.frontend.reports.open_bugs import (
@@ -71,9 +71,18 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
     yield from cause_lines(summary, is_short=shows_all)
     if shows_all:
         for checked in summary.failed:
-            yield from failure_with_rerun(checked, summary.rerun)
+            yield from failure_with_rerun(checked, summary.rerun, guesses=summary.guesses)
+    yield from change_lines(summary, is_verbose=is_verbose)
     yield from ending_lines(summary.bad_endings)
     yield from summary.search.report_lines(is_verbose=is_verbose)
+
+
+def change_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
+    """Yield each accepted change that the run has seen, and examples of those that are new."""
+    for found in summary.changes:
+        yield f"{'new' if found.is_new else 'accepted'} change: {found.title}"
+        if found.is_new or is_verbose:
+            yield from (f"  {line}" for line in found.example_lines())
 
 
 def ending_lines(endings: Sequence[BadEnding]) -> Iterator[str]:
@@ -167,7 +176,9 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
         if is_short and group.advice:
             yield f"     {group.advice}"
         if not is_short:
-            yield from (f"     {line}" for line in group.lines(summary.rerun))
+            yield from (
+                f"     {line}" for line in group.lines(summary.rerun, guesses=summary.guesses)
+            )
             if group.first.weighed.result.complaints:
                 yield "     it last wrote on standard error:"
                 written = last_lines(group.first.weighed.result.complaints)
@@ -201,13 +212,15 @@ def missing_calls_phrase(results: list[ScenarioResult]) -> str:
     return f"{len(calls)} calls of {', '.join(one for one in PROFILES if one in names)}"
 
 
-def failure_with_rerun(checked: CheckedResult, rerun: Rerun) -> Iterator[str]:
+def failure_with_rerun(
+    checked: CheckedResult, rerun: Rerun, *, guesses: bool = True
+) -> Iterator[str]:
     """Yield the description of an unexpected result, and the command to reproduce it."""
-    yield from failure_lines(checked)
+    yield from failure_lines(checked, guesses=guesses)
     yield f"  See it again: {rerun.command_for(checked.result.scenario.id)}"
 
 
-def failure_lines(checked: CheckedResult) -> Iterator[str]:
+def failure_lines(checked: CheckedResult, *, guesses: bool = True) -> Iterator[str]:
     """Yield the description of an unexpected result, line by line."""
     result = checked.result
     yield f"{result.scenario.id}: {checked.complaint}"
@@ -215,6 +228,8 @@ def failure_lines(checked: CheckedResult) -> Iterator[str]:
         yield f"  {result.note}"
     if result.mismatch is not None:
         yield from (f"  {line}" for line in result.mismatch.lines())
+        if guesses and (rule_id := result.mismatch.first.rule_id):
+            yield f"  {harm_sentence(rule_id)}"
         spec_rule_lines = tested_spec_rule_lines(
             result.scenario.rule_ids, result.mismatch.first.rule_id
         )

@@ -5,10 +5,11 @@ of our fixes for the known bugs of Malachi's protocol. A *probe* is a short scen
 whether a frontend has one.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
+from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     CauseKey,
@@ -23,6 +24,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     LocalFixes,
     Repairs,
 )
+from malachi_model.checker.conform.frontend.runner.accepted import NOTHING_ACCEPTED, Acceptance
 from malachi_model.checker.conform.frontend.runner.detection import (
     absent_bugs,
     probe_declared,
@@ -56,7 +58,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     SERVING_CALLS,
 )
-from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import View
 
@@ -77,6 +78,7 @@ class PlayResult:
     other_choices: frozenset[str] = frozenset()
     bugs_met: frozenset[str] = frozenset()
     ran: frozenset[str] = frozenset()
+    changes: tuple[Change, ...] = ()
 
 
 @dataclass(slots=True)
@@ -102,8 +104,7 @@ class Bench:
     """Today's protocol, if the frontend has to follow that and not the documented one."""
     declared: frozenset[str] = frozenset()
     """The repairs that the user has declared, for today's protocol."""
-    own_ways: Sequence[DeclaredFix] = ()
-    """The bugs that the user has fixed in their own way, for today's protocol."""
+    acceptance: Acceptance = NOTHING_ACCEPTED
     _is_detecting: bool = False
     _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
     """The results of `cause_of_bug` so far."""
@@ -241,8 +242,8 @@ class Bench:
             )
         recorder = RecordingChannel(channel) if self.keep_lines else None
         # A probe that may differ would show every repair.
-        own_ways = self.own_ways if self.today and not self._is_detecting else ()
-        given = scenario.backend, level, self._oracle_answers, repairs, own_ways
+        accepts = None if self._is_detecting else self.acceptance.in_scenario(scenario)
+        given = scenario.backend, level, self._oracle_answers, repairs, accepts
         session = AdapterSession(recorder or channel, welcome, *given)
         mismatch = session.run(steps)
         written = channel.new_stderr() if isinstance(channel, Program) else b""
@@ -261,6 +262,7 @@ class Bench:
             frozenset(session.other_choices),
             frozenset(session.bugs_met),
             session.ran,
+            tuple(session.changes),
         )
 
     def stderr_tail(self) -> bytes:

@@ -17,6 +17,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     LocalFixes,
     local_fixes_of,
 )
+from malachi_model.checker.conform.frontend.runner.accepted import NOTHING_ACCEPTED, Acceptance
 from malachi_model.checker.conform.frontend.runner.bench import Bench, Connect
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
@@ -117,9 +118,11 @@ class AdapterSpec:
             return todays_adapter(self.today, repairs, fixes)
         return reference_adapter(repairs=repairs, fixes=fixes)
 
-    def new_bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
+    def new_bench(
+        self, limits: Limits, acceptance: Acceptance = NOTHING_ACCEPTED, *, keep_lines: bool = False
+    ) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
-        bench = Bench(self.connector(limits), limits, keep_lines=keep_lines)
+        bench = Bench(self.connector(limits), limits, keep_lines=keep_lines, acceptance=acceptance)
         self.set_protocol_of(bench)
         return bench
 
@@ -127,7 +130,6 @@ class AdapterSpec:
         """Let a bench that has played nothing yet demand this adapter's protocol and fixes."""
         bench.today, bench.fixes = self.today, local_fixes_of(self.fixed)
         bench.declared = (OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs)
-        bench.own_ways = self.fixed.own_ways
 
     @property
     def arguments(self) -> tuple[str, ...]:

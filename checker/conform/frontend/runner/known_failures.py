@@ -22,6 +22,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     CauseKey,
     summarise,
 )
+from malachi_model.checker.conform.frontend.runner.accepted import UNSAID
 from malachi_model.checker.conform.frontend.runner.suite_run import (
     WALK,
     ScenarioResult,
@@ -114,8 +115,8 @@ def read_known(path: Path) -> tuple[KnownFailure, ...]:
         content = read_toml(path)
     except UnreadableError as error:
         raise CommandError(error.with_location(path)) from None
-    if content.keys() - {"known"} or not isinstance(content.get("known", []), list):
-        raise CommandError(f"{path} may contain only [[known]] tables")
+    if content.keys() - {"known", "accepted"} or not isinstance(content.get("known", []), list):
+        raise CommandError(f"{path} may contain only [[known]] and [[accepted]] tables")
     found = tuple(
         one
         for number, each in enumerate(content.get("known", []), 1)
@@ -209,9 +210,15 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
 
     An entry that is keyed by this scenario's id takes precedence over entries for failure causes.
     """
+    if not result.is_as_accepted:
+        return CheckedResult(result, None, UNDONE)
     entry = known.get(result.scenario.id)
     if entry is None:
         return compare_causes(result, known, today)
+    return _compare_with_entry(result, entry, today)
+
+
+def _compare_with_entry(result: ScenarioResult, entry: KnownFailure, today: date) -> CheckedResult:
     seen = "" if result.mismatch is None else result.mismatch.signature
     if result.outcome == "pass":
         if result.scenario.is_tamed or result.skipped or entry.closed:
@@ -226,6 +233,7 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
 
 
 PASSES = "passes, and is listed as a known failure"
+UNDONE = "a call no longer differs as it did when it was accepted"
 ELSEWHERE = "known only in other scenarios"
 
 
@@ -278,8 +286,6 @@ Mistakes = Mapping[CauseKey, SharedDefect]
 
 DAYS = 90
 """The number of days for which a newly written known failure is tolerated."""
-UNSAID = "to be explained"
-"""The placeholder for the reason and the issue of a newly written known failure."""
 
 
 def known_failures_toml(

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     CauseKey,
@@ -111,6 +112,10 @@ class ScenarioResult:
     """Those of the adapter's `exports` that ran, as far as the adapter lived to say so."""
     skipped: tuple[str, ...] = ()
     """The query of each step that was left out, because the adapter lacks it."""
+    changes: tuple[Change, ...] = ()
+    """The calls that have differed in an accepted way."""
+    is_as_accepted: bool = True
+    """False if the scenario passes, but not with the changes that were accepted in it."""
 
     @property
     def failures(self) -> tuple[ShrunkFailure, ...]:
@@ -177,6 +182,7 @@ class Trial:
             first.calls,
             complaints=first.complaints,
             lines=first.lines,
+            changes=first.changes,
         )
         mismatch = first.mismatch
         is_undecided = mismatch.outcome == "inconclusive" if mismatch else not first.calls
@@ -184,15 +190,11 @@ class Trial:
             note = mismatch.text if mismatch else "it makes no call of an open broker"
             return replace(result, note=note)
         if mismatch is None:
-            return replace(
-                result,
-                outcome="pass",
-                level=self.level,
-                other_choices=first.other_choices,
-                bugs_met=first.bugs_met,
-            )
+            return self._as_pass(result, first)
         steps = scenario.steps[: mismatch.step + 1]
         result = replace(result, outcome=mismatch.outcome, mismatch=mismatch, steps=steps)
+        if bench.acceptance.has_symptom(mismatch):
+            result = replace(result, note="An accepted change is like this one, but not the same.")
         if mismatch.signature in bench.fatal:
             return result
         try:
@@ -200,6 +202,24 @@ class Trial:
         except StartError as error:
             # It did start before, so this scenario's failure is still worth reporting.
             return replace(result, note=f"the adapter could not be started again: {error}")
+
+    def _as_pass(self, result: ScenarioResult, played: PlayResult) -> ScenarioResult:
+        """Return a scenario without a mismatch as a pass, unless its new changes vary."""
+        acceptance = self.bench.acceptance
+        if acceptance.takes_all and played.changes:
+            again = self._play(self.scenario.steps).changes
+            if [it.fingerprint for it in again] != [it.fingerprint for it in played.changes]:
+                note = "it differs from the reference in another way each time"
+                mismatch = played.changes[0].mismatch
+                return replace(result, outcome="flaky", mismatch=mismatch, note=note, changes=())
+        return replace(
+            result,
+            outcome="pass",
+            level=self.level,
+            other_choices=played.other_choices,
+            bugs_met=played.bugs_met,
+            is_as_accepted=acceptance.is_met_by(self.scenario, played.changes),
+        )
 
     def _play_in_its_protocol(self) -> PlayResult:
         """Play the scenario, and require the repairs and fixes that the frontend has.
@@ -353,7 +373,8 @@ class Trial:
         """
         if not self.is_shrunk:
             return steps, frozenset()
-        if self._with_known_bug(mismatch).same_as:
+        # A shorter run of a second change could turn out to show only the accepted one.
+        if self.bench.acceptance.has_symptom(mismatch) or self._with_known_bug(mismatch).same_as:
             return steps[: mismatch.step + 1], frozenset()
         near: set[CauseKey] = set()
         scenario = replace(self.scenario, steps=steps)
