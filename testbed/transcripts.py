@@ -16,7 +16,7 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
-from malachi_model.checker.conform.frontend.runner.bench import Bench, PlayResult
+from malachi_model.checker.conform.frontend.runner.bench import Bench, DeclaredProtocol, PlayResult
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.runner.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
@@ -60,7 +60,7 @@ def record(checkout: Path) -> Path:
     with closing(RecordingChannel(adapter.connector(LIMITS)())) as channel:
         bench = Bench(lambda: channel, LIMITS)
         release = release_for(bench.welcome().version)
-        bench.today = Today(release=release)
+        bench.protocol = DeclaredProtocol(Today(release=release))
         parts = [f"# {GREETING}\n".encode(), format_transcript(channel.lines)]
         for name, scenario in todays_scenarios().items():
             channel.lines.clear()
@@ -110,7 +110,7 @@ def replay(transcripts: Transcripts, name: str, rules: Release) -> CallMismatch 
     """Judge one scenario's transcript by the rules of some release."""
     lines: Iterable[Line] = (*transcripts[GREETING], *transcripts[name])
     playback = Playback(deque(message for _, message in lines))
-    bench = Bench(lambda: InProcess(playback), LIMITS, today=Today(release=rules))
+    bench = Bench(lambda: InProcess(playback), LIMITS, DeclaredProtocol(Today(release=rules)))
     mismatch = play(bench, todays_scenarios()[name]).mismatch
     if mismatch is None and playback.has_other_answer:
         return CallMismatch("error/protocol", 0, "", "", OUTDATED)

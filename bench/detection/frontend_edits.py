@@ -48,6 +48,7 @@ def main() -> None:
             subprocess.run(["mix", "compile"], cwd=folder, check=True, capture_output=True)
             before = cpu_seconds_of_children()
             command = [*COMMAND, "conform", "run", "--no-shrink", *["-x"] * given.x]
+            command += ["--accept"] * ("fixed" in EDITS[name])  # only harm judges a fix
             done = subprocess.run(command, cwd=folder, check=False, capture_output=True, text=True)
         seconds, label = cpu_seconds_of_children() - before, EDITS[name]["label"]
         verdicts = [it for it in done.stdout.splitlines() if it.startswith(("PASS", "FAIL", "UND"))]

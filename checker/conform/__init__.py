@@ -1,6 +1,8 @@
-"""Conformance tests, which compare a program in any language with the reference.
+"""Conformance tests, which run a user's program and judge it.
 
-`frontend` tests a frontend of Malachi, with the handwritten scenarios in `suites`, and `plugin`
-runs that test in pytest. It talks to the program through `transport`. `adapters` has samples and
-skeletons for users to copy.
+frontend/   compares a frontend with the reference call by call, in the scenarios of `suites/`
+searching/  searches the machine with that frontend in the place of ours
+running/    does both for `conform run`, and `plugin/` does the first in pytest
+transport/  talks to the frontend's adapter; `adapters/` has those that users copy
+servers/    runs Malachi's real servers under our scheduler
 """

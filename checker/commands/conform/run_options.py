@@ -12,8 +12,7 @@ from malachi_model.checker.conform.frontend.runner.configuration import (
     NAMES_ADAPTER,
     AdapterSpec,
 )
-from malachi_model.checker.conform.running.options import RunOptions, repeated_options
-from malachi_model.checker.conform.running.reports import ReportPaths
+from malachi_model.checker.conform.running.options import ReportPaths, RunOptions, repeated_options
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.report_files import applied_configuration
 from malachi_model.reference.releases import NAMED

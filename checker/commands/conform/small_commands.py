@@ -16,6 +16,7 @@ from malachi_model.checker.conform.frontend.runner.coverage import measure_cover
 from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     read_known,
+    today,
     unscoped_warning,
 )
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
@@ -37,7 +38,6 @@ from malachi_model.checker.conform.running.adapter_start import (
     WelcomeError,
     start_error,
 )
-from malachi_model.checker.conform.running.reports import today
 from malachi_model.checker.conform.running.smoke import try_first_calls
 from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError

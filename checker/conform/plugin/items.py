@@ -180,7 +180,7 @@ class ScenarioPlayer:
         adapter = self.settings.adapter
         if adapter.today and not self.notes:
             self.settings = replace(self.settings, adapter=adapter.after(welcome))
-            self.settings.adapter.set_protocol_of(self._bench)
+            self._bench.protocol = self.settings.adapter.declared
             self._known = read_known_failures(self.settings)
             self.notes = [release_line(adapter, welcome)]
             self.notes += self.settings.adapter.fixed.notes()

@@ -1,1 +1,1 @@
-"""One `conform run`: its options, the playing of its scenarios, and its reports."""
+"""One `conform run`, from its options to its reports. `stages.py` has the path."""

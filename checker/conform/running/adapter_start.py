@@ -1,7 +1,5 @@
 """Starts an adapter, reads its first line (the welcome), and explains any failure."""
 
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
-from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.configuration import (
@@ -60,10 +58,7 @@ def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> Co
     return CommandError(said, Exit.BROKEN, last_lines(bench.stderr_tail()))
 
 
-def start_error(error: StartError, summary: Summary | None = None) -> CommandError:
-    """Return the command error (not a test failure) for an adapter that cannot be started."""
-    if summary is None:
-        said, code = f"{error}; no broker was tested", error.exit_code
-    else:
-        said, code = f"{summary.interruption}: {error}", conclusion_of(summary).exit_code
-    return CommandError(said, code, last_lines(error.complaints))
+def start_error(error: StartError, after: str = "", code: Exit | None = None) -> CommandError:
+    """Return the command error for an adapter that cannot be started, at once or `after` a part."""
+    said = f"{after}: {error}" if after else f"{error}; no broker was tested"
+    return CommandError(said, code or error.exit_code, last_lines(error.complaints))

@@ -2,18 +2,49 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from pathlib import Path
 
+from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS
 from malachi_model.checker.conform.frontend.reports.summary import SearchResults, Summary
 from malachi_model.checker.conform.frontend.runner.configuration import NAMES_ADAPTER
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
 from malachi_model.checker.conform.frontend.selection import ConformSettings, needs_random_scenarios
-from malachi_model.checker.conform.running.reports import ReportPaths
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
+
+
+@dataclass(frozen=True, slots=True)
+class ReportPaths:
+    """The paths of the requested reports. Fields are named after the options of `conform run`."""
+
+    events_path: Path | None = None
+    junit_path: Path | None = None
+    markdown_path: Path | None = None
+    sarif_path: Path | None = None
+    transcript_path: Path | None = None
+    html_path: Path | None = None
+    save: Path | None = None
+    write_known: Path | None = None
+
+    @property
+    def need_messages(self) -> bool:
+        """Whether a requested report needs the messages exchanged with the adapter."""
+        return self.html_path is not None or self.transcript_path is not None
+
+    def declare(self) -> None:
+        """Note the reports, which a configuration may name. Raises CommandError for an input."""
+        for field in fields(self):
+            if (path := getattr(self, field.name)) is None:
+                continue
+            if field.name.endswith("_path"):
+                FILES.add_output(path, f"--{field.name.removesuffix('_path')}")
+            else:  # a folder, or a list that is read before it is replaced
+                FILES.add_input(path, "--out" if field.name == "save" else "--write-known")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,8 +69,14 @@ class RunOptions(ConformSettings):
         others = {*NAMES_ADAPTER, "tcp", "protocol", "repairs"}
         return self.config is not None and self.typed.isdisjoint(others) and not self.repairs
 
-    def refuse_accepting_blindly(self) -> None:
-        """Raise CommandError if `--accept` comes with options under which it cannot succeed."""
+    def refuse_conflicts(self) -> None:
+        """Raise CommandError for options that cannot work together."""
+        if self.jobs < 1 or (self.jobs > 1 and self.adapter.address is not None):
+            raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
+        for scope in self.scopes:
+            if scope not in SOURCES and not scope.startswith("machine"):
+                known = (*SOURCES, "machine")
+                raise unknown_name("scope of transitions", scope, known, "conform run --help")
         if self.accept and (reason := self._why_search_is_left_out()):
             raise CommandError(f"--accept needs the search, and there is none: {reason}")
         if self.accept and self.reports.write_known:
@@ -61,7 +98,7 @@ class RunOptions(ConformSettings):
         reasons = {
             "the scenarios did not end": not summary.is_whole,
             "the adapter lacks calls": "unsupported" in outcomes,
-            "the adapter broke down": any("error/" in it for it in outcomes),
+            "the adapter broke down": outcomes & BREAKDOWNS,
             "a scenario had another result when it was repeated": "flaky" in outcomes,
         }
         return next((reason for reason, applies in reasons.items() if applies), "")
@@ -71,14 +108,6 @@ class RunOptions(ConformSettings):
         unjudged = "only the search can judge this fix"
         own = (Untested(fix.entry, unjudged) for fix in self.adapter.fixed.own_ways)
         return SearchResults((*own, Untested("the search", reason, is_optional=not self.accept)))
-
-
-def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:
-    """Raise an error for a scope whose transitions cannot be tested exhaustively."""
-    for scope in scopes:
-        if scope not in SOURCES and not scope.startswith("machine"):
-            known = (*SOURCES, "machine")
-            raise unknown_name("scope of transitions", scope, known, "conform run --help")
 
 
 DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "turn_ms", "effects"}

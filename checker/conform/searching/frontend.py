@@ -187,7 +187,7 @@ class ForeignFrontend:
             reason = "a rule has assigned to a field of your frontend: let it call a function"
             raise FrontendError(Untested(op, reason))
         answered = self.process.call(before, op, self._arguments(op, args), known, serve)
-        options, today = _options_after(front, args), self.process.bench.today
+        options, today = _options_after(front, args), self.process.bench.protocol.today
         if today and today.release.has("v0.30.0") and op in {"open", "set_brokers"}:
             options = with_floor_of(front.options, options)
         call, done = answered.call, self._outcome(front, answered, options)

@@ -12,7 +12,7 @@ from functools import partial
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Fork, Step
-from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS, local_fixes_of
+from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.searching.frontend import ForeignFrontend
@@ -120,8 +120,7 @@ def first_mismatch(
 ) -> CallMismatch | None:
     """Return the first call of a replay that the specification does not allow, if any."""
     bench = process.bench
-    bench.today, bench.fixes = adapter.today, local_fixes_of(adapter.fixed)
-    bench.declared = frozenset()
+    bench.protocol = replace(adapter.declared, repairs=frozenset())
     of_release = adapter.today.of_plane if adapter.today else frozenset[str]()
     scenarios = Scenarios(process, of_release.union(adapter.repairs))
     demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)

@@ -184,7 +184,7 @@ def test_a_small_fix_passes_when_it_is_made_and_fails_when_it_is_only_declared(b
 @pytest.mark.long_except("refused-command")
 @pytest.mark.parametrize("bug", sorted(SMALL.keys() - {"mute-ancestor", "partial-view"}))
 def test_a_small_fix_that_is_not_declared_is_named_with_its_line(bug, expect):
-    """That of mute-ancestor fails no scenario, and that of partial-view is that of split-ids."""
+    """A probe finds that of mute-ancestor, and that of partial-view is that of split-ids."""
     first = "gap-before-empty"
 
     said = expect(Exit.BROKEN, *SMALL.values(), made=[first, bug], fixed=[first])
@@ -198,7 +198,7 @@ def test_a_step_that_is_not_declared_is_named_with_a_line_that_has_all_of_it(ste
     """These steps have option B of the leading bugs."""
     earlier = FIX_ORDER[step.number - 2].fixed
 
-    said = expect(Exit.OK, "today-a-move-is-lost", made=step.after, fixed=earlier)
+    said = expect(Exit.BROKEN, "today-a-*", made=step.after, fixed=earlier)
 
     entries = json.loads(re.search(r"(?s)fixed = (\[.*?\])", said)[1])
     assert sorted(entries) == sorted(step.fixed)
@@ -323,7 +323,7 @@ def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(
 
     said = expect(Exit.OK, "walk-roll-0", edits=[("broker.ex", line, added)])
 
-    unrun = said.partition("no scenario: ")[2].partition(")")[0].partition(";")[0].split(", ")
+    unrun = said.partition("no scenario: ")[2].partition("\n")[0].split(", ")
     # The probes call `commit_offset`, and they do not count.
     assert {"purge", "commit_offset"} <= {*unrun}
     assert {"open", "due_rolls", "owed_rolls"}.isdisjoint(unrun)
@@ -345,15 +345,13 @@ def test_a_function_that_has_failed_is_not_said_to_have_never_run(body, words, e
 
     said = expect(Exit.BROKEN, "roll-a-tally-that-reaches-*", edits=[("broker.ex", line, added)])
 
-    limits = said.partition("Not checked: ")[2]
-    assert f"({words}: " in limits
-    assert ("due_rolls" in limits.partition(f"({words}: ")[2].partition(")")[0]) == ("halt" in body)
+    assert f"{words}: " in said
+    assert ("due_rolls" in said.partition(f"{words}: ")[2].partition("\n")[0]) == ("halt" in body)
 
 
 def test_the_call_read_consume_runs_read_consume_view_instead(expect):
     said = expect(Exit.OK, "history-a-consumer-tails-its-range")
 
-    unrun = said.partition("no scenario: ")[2].partition(")")[0].partition(";")[0].split(", ")
-    assert "read_consume" in unrun
-    assert "read_consume_view" not in unrun
-    assert "other functions answer the adapter's read_consume" in said
+    unrun = said.partition("no scenario: ")[2].partition("\n")[0].split(", ")
+    assert {"read_consume", "read_consume_view"}.isdisjoint(unrun)
+    assert "the adapter answers the call read_consume with other functions" in said

@@ -155,9 +155,11 @@ def test_a_known_failure_is_not_accepted():
 
 def test_a_change_that_varies_is_not_accepted():
     shifts = iter(range(1, 99))
-    adapter = frontend(record_seal=lambda *given: sealing_at(next(shifts))(*given))
 
-    assert played(adapter, SEALING, TAKING).outcome == "flaky"
+    def record_seal(*given):
+        return sealing_at(next(shifts))(*given)
+
+    assert played(frontend(record_seal=record_seal), SEALING, TAKING).outcome == "flaky"
 
 
 @pytest.mark.slow
@@ -171,7 +173,7 @@ def test_whatever_a_defective_frontend_does_can_be_accepted_except_a_crash(broke
 
     second = played(broker.adapter(), scenario, Acceptance(TAKING.against, read_accepted(path)))
 
-    assert first.outcome in {"pass", "fail/crash"}
+    assert first.outcome not in {*DIFFERENCES, "flaky"}
     assert (second.outcome, second.changes, second.is_as_accepted) == (
         first.outcome,
         first.changes,

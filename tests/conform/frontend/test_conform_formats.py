@@ -16,7 +16,7 @@ from xmlschema import XMLSchema
 from malachi_model.checker.conform.frontend.reports import junit, markdown, page, sarif
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from tests.conform.frontend import test_conform_reports
-from tests.conform.frontend.test_conform_reports import HOSTILE, summary
+from tests.conform.frontend.test_conform_reports import HOSTILE, judged, summary
 
 TEXT = {"text", "strong_open", "strong_close", "text_special", "html_inline"}
 """What stands in cells; the only elements are those around commands."""
@@ -35,7 +35,7 @@ def timed(*, is_whole: bool) -> Summary:
 def test_a_sarif_file_keeps_to_the_schema_of_the_standard(is_whole: bool) -> None:
     schema = json.loads((SCHEMAS / "sarif-2.1.0.json").read_text("utf-8"))
 
-    log = json.loads(sarif.sarif_report(timed(is_whole=is_whole)))
+    log = json.loads(sarif.sarif_report(*judged(timed(is_whole=is_whole))))
 
     Draft202012Validator(schema, format_checker=FormatChecker()).validate(log)
     assert log["runs"][0]["results"]
@@ -54,7 +54,9 @@ def test_every_message_of_a_sarif_file_doubles_its_braces(monkeypatch: pytest.Mo
         texts.extend(value.format() for key, value in found.items() if key == "text")
         return found
 
-    (run,) = json.loads(sarif.sarif_report(summary(is_whole=False)), object_hook=collect)["runs"]
+    (run,) = json.loads(sarif.sarif_report(*judged(summary(is_whole=False))), object_hook=collect)[
+        "runs"
+    ]
 
     (notification,) = run["invocations"][0]["toolExecutionNotifications"]
     for each in (run["results"][0], run["results"][-1], notification):
@@ -67,7 +69,7 @@ def test_a_junit_file_keeps_to_the_schema_of_jenkins(is_whole: bool, tmp_path: P
     """The second scenario took 0.1 + 1/7 seconds, which has to be rounded to three places."""
     path = tmp_path / "junit.xml"
 
-    junit.write_junit(timed(is_whole=is_whole), path)
+    junit.write_junit(*judged(timed(is_whole=is_whole)), path)
 
     XMLSchema(SCHEMAS / "junit-10.xsd").validate(path)
     assert 'time="0.243"' in path.read_text("utf-8")
@@ -77,13 +79,15 @@ def test_a_junit_file_keeps_to_the_schema_of_jenkins(is_whole: bool, tmp_path: P
 def test_a_page_of_html_has_no_error_of_a_parser(is_whole: bool) -> None:
     parser = HTMLParser()
 
-    parser.parse(page.html_report(timed(is_whole=is_whole)))
+    parser.parse(page.html_report(*judged(timed(is_whole=is_whole))))
 
     assert parser.errors == []
 
 
 def test_a_page_of_markdown_is_one_table_whose_cells_say_what_was_said() -> None:
-    tokens = MarkdownIt("commonmark").enable("table").parse(markdown.markdown_report(summary()))
+    tokens = (
+        MarkdownIt("commonmark").enable("table").parse(markdown.markdown_report(*judged(summary())))
+    )
 
     assert [each.type for each in tokens].count("table_open") == 1
     rows = [each.type for each in tokens].count("tr_open")

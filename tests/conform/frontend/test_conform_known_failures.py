@@ -9,7 +9,11 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, summarise
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    CallMismatch,
+    format_truncated,
+    summarise,
+)
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     KnownFailure,
@@ -82,6 +86,10 @@ def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden)
 
     golden("conform run", mismatch.difference)
     said = mismatch.difference.replace(",", " in state.heads,")
+    if "another" in said:  # only the values say something
+        said = "expected {} in state.heads, got {}".format(
+            *map(format_truncated, (allowed, observed))
+        )
     assert summarise(mismatch) == f"read: {said}"
     assert "<State" not in "".join(mismatch.lines())
 

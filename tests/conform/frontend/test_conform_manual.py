@@ -13,6 +13,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
+from malachi_model.checker.conform.frontend.runner.accepted import read_accepted
 from malachi_model.checker.conform.frontend.runner.configuration import KEYS
 from malachi_model.checker.conform.frontend.skeletons import CONFIG, SKELETONS
 from malachi_model.checker.conform.transport.messages import Capabilities
@@ -127,11 +128,13 @@ def test_the_manual_explains_every_setting_capability_and_exit_code() -> None:
     assert [int(each) for each in codes] == sorted(Exit)
 
 
-def test_the_known_failure_of_the_page_can_be_read(tmp_path: Path) -> None:
+def test_the_known_failure_and_the_accepted_change_of_the_page_can_be_read(tmp_path: Path) -> None:
     path = tmp_path / "known.toml"
-    path.write_text(re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)[0])
+    blocks = re.findall(r"```toml\n(\[\[.*?)```", PAGE, re.DOTALL)
+    path.write_text("\n".join(blocks))
 
     assert run(["conform", "known", str(path)]) == Exit.OK
+    assert len(read_accepted(path)) == 1
 
 
 WORDS = {"array": "a list", "boolean": "`true` or `false`", "object": "a record or a map"}

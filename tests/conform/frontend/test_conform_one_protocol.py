@@ -10,6 +10,7 @@ from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
 )
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for, trial_fixes
 from malachi_model.checker.conform.frontend.checking.variants import LocalFix, with_repairs
+from malachi_model.checker.conform.frontend.runner.bench import DeclaredProtocol
 from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,
@@ -160,7 +161,7 @@ def test_a_declared_fix_that_may_lie_in_the_callers_is_settled_for_the_whole_run
     fix = LocalFix("expired-range", LOCAL_FIXES["expired-range"], is_demanded=False)
     calls = {True: with_repairs(OPERATIONS, (), (fix,)), False: OPERATIONS}
     adapter = reference_adapter(calls[has_it])
-    bench = bench_of(adapter, fixes=(fix,))
+    bench = bench_of(adapter, protocol=DeclaredProtocol(fixes=(fix,)))
     deleting = [one for one in shipped_scenarios() if "delete_segment" in one.ops]
 
     assert {run_scenario(bench, one, "L3").outcome for one in deleting} == {"pass"}

@@ -38,6 +38,7 @@ from malachi_model.checker.conform.frontend.runner.known_failures import (
 )
 from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.conform.running.judge import judge
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
@@ -58,6 +59,10 @@ def result(at: int, outcome: Outcome, rule_id: str = "ROL-6", note: str = "") ->
     return ScenarioResult(
         shipped_scenarios()[at], outcome, "L3", 2, mismatch, note=note, lines=LINES
     )
+
+
+def judged(run):
+    return run, judge(run)
 
 
 def summary(*, is_whole: bool = True) -> Summary:
@@ -86,7 +91,7 @@ def summary(*, is_whole: bool = True) -> Summary:
 def test_a_junit_file_has_correct_counts_and_the_required_attributes(
     tmp_path: Path,
 ) -> None:
-    junit.write_junit(summary(), tmp_path / "junit")
+    junit.write_junit(*judged(summary()), tmp_path / "junit")
 
     suites = ET.parse(tmp_path / "junit").getroot()  # noqa: S314 # our own file
     suite, _verdict = suites
@@ -116,24 +121,28 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
     golden("conform run", said)
     for is_whole in (False, True):
         told = summary(is_whole=is_whole)
-        junit.write_junit(told, tmp_path / "junit")
-        log = json.loads(sarif.sarif_report(told))["runs"][0]
+        junit.write_junit(*judged(told), tmp_path / "junit")
+        log = json.loads(sarif.sarif_report(*judged(told)))["runs"][0]
         texts = (
             "\n".join(terminal.report_lines(told)),
-            markdown.markdown_report(told),
-            page.html_report(told),
+            markdown.markdown_report(*judged(told)),
+            page.html_report(*judged(told)),
             (tmp_path / "junit").read_text(),
             json.dumps(log["invocations"]),
         )
-        claims = (told.claim, event_stream.footer_event(told)["claim"], log["properties"]["claim"])
+        claims = (
+            told.claim,
+            event_stream.footer_event(*judged(told))["claim"],
+            log["properties"]["claim"],
+        )
 
         assert [said in text for text in texts] == [not is_whole] * len(texts)
         assert [str(each).startswith("partial (") for each in claims] == [not is_whole] * 3
-        assert event_stream.footer_event(told)["unplayed"] == (0 if is_whole else 5)
+        assert event_stream.footer_event(*judged(told))["unplayed"] == (0 if is_whole else 5)
 
 
 def test_a_sarif_file_has_what_the_standard_and_github_require() -> None:
-    log = json.loads(sarif.sarif_report(summary(is_whole=False)))
+    log = json.loads(sarif.sarif_report(*judged(summary(is_whole=False))))
 
     assert log["version"] == "2.1.0"
     (only,) = log["runs"]
@@ -188,7 +197,9 @@ def test_a_result_of_sarif_lies_in_a_file_of_the_repository(
     written = replace(found, result=replace(found.result, scenario=scenario))
 
     def place(*weighed: CheckedResult) -> list[object]:
-        log = json.loads(sarif.sarif_report(Summary("it", "L3", Rerun(), weighed, files=files)))
+        log = json.loads(
+            sarif.sarif_report(*judged(Summary("it", "L3", Rerun(), weighed, files=files)))
+        )
         places = [each["locations"][0] for each in log["runs"][0]["results"]]
         assert len(places) == 1
         return [each["physicalLocation"] for each in places]
@@ -222,7 +233,7 @@ class Page(HTMLParser):
 def test_the_html_report_is_self_contained_and_escapes_adapter_output() -> None:
     written = Page()
 
-    written.feed(page.html_report(summary()))
+    written.feed(page.html_report(*judged(summary())))
 
     assert written.open == []
     assert written.links
@@ -280,7 +291,7 @@ def test_many_missing_calls_are_summarised_by_profile() -> None:
 
 
 def test_adapter_output_cannot_break_the_markdown_table() -> None:
-    lines = markdown.markdown_report(summary()).splitlines()
+    lines = markdown.markdown_report(*judged(summary())).splitlines()
 
     rows = [line for line in lines if line.startswith("| ")]
     # Two rows of heading and four causes, each with four cells.
@@ -303,7 +314,7 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
         for at in range(3_001)
     ]
 
-    text = markdown.markdown_report(Summary("it", "L3", Rerun(), tuple(several)))
+    text = markdown.markdown_report(*judged(Summary("it", "L3", Rerun(), tuple(several))))
 
     size = len(text.encode())
     assert 1_020 * 1_024 < size <= 1_024 * 1_024
@@ -326,7 +337,7 @@ def streamed(path: Path, run: Summary) -> Path:
     stream = event_stream.Writer(path, run.implementation, run.level)
     for place in reversed(range(len(run.weighed))):
         stream.add(place, run.weighed[place])
-    stream.finish(run)
+    stream.finish(*judged(run))
     return path
 
 

@@ -83,7 +83,7 @@ def test_open_bugs_fail_only_the_documented_protocol(conform):
     assert "stale-head in 1 scenario" in report
     assert re.search(r'"stale-head"[^<]*<skipped', Path("junit.xml").read_text())
     assert run(["conform", "diff", "events", "events"]) == Exit.OK
-    assert re.search(r"PASS.*Malachi v0.28.3.*Not tested: routing.*generations", report)
+    assert re.search(r"PASS.*Malachi v0.28.3.*\nLimits: .*routing.*generations", report)
     assert conform(malachi(), "--protocol=documented", only=OF_BUGS)[0] == Exit.BROKEN
 
 
@@ -173,38 +173,43 @@ def test_an_open_bug_permits_no_other_wrong_answer(conform):
     assert conform(frontend, only=SHOWN_BY["expired-fence"])[0] == Exit.BROKEN
 
 
-@pytest.mark.long_except("stale-head")
-@pytest.mark.parametrize("bug", VISIBLE_BUGS)
-def test_a_bug_that_is_gone_without_a_declaration_is_named(conform, bug):
-    code, report = conform(malachi(bug), only=SHOWN_BY[bug])
+def test_a_fix_that_only_makes_a_free_choice_passes_and_is_named(conform):
+    """A read may pass expired offsets in our way, which has no `gap-before-empty`."""
+    code, report = conform(malachi("gap-before-empty"), "--runs=0", "--profile=policy", only=())
 
     assert code == Exit.OK
-    assert f"required in every scenario: the fix of {bug}\n" in report
-    entries = json.loads(re.search("fixed = (.*)", report)[1])
+    assert 'fixed = ["gap-before-empty"]' in report
+
+
+@pytest.mark.long_except("stale-head")
+@pytest.mark.parametrize("bug", sorted({*VISIBLE_BUGS} - {"gap-before-empty"}))
+def test_a_bug_that_is_gone_fails_until_the_advised_entry_declares_it(conform, bug):
+    code, report = conform(malachi(bug), only=SHOWN_BY[bug])
+
+    assert code == Exit.BROKEN
+    entries = json.loads(re.search("Next: .*`fixed = (.*)`", report)[1])
     assert read_fixes(entries, Path()).changes == {bug}
-    assert "expected failures" not in report
+    assert conform(malachi(bug), only=SHOWN_BY[bug], fixed=entries)[0] == Exit.OK
 
 
 @pytest.mark.long_except("expired-range")
 @pytest.mark.parametrize("fixed", FIX_ORDER[-1].fixed)
 def test_no_fix_makes_another_bug_seem_gone(conform, fixed):
-    code, report = conform(None, only=["today-a-move-is-lost"], fixed=[fixed])
+    code, report = conform(None, "--runs=0", "--profile=policy", only=(), fixed=[fixed])
 
     assert code == Exit.OK
-    assert "detected" not in report
+    assert "add to `fixed`" not in report
 
 
-def test_an_undeclared_repair_is_named_and_required_in_every_call(conform):
+def test_an_undeclared_repair_is_named_and_excuses_nothing(conform):
     frontend = malachi("fetch-topic")
     only = ["today-the-log-refuses-split-range"]
 
     code, report = conform(frontend, only=only)
-    assert code == Exit.OK
+    assert code == Exit.BROKEN
     assert re.search("add to `fixed`.*refused-command", report)
     assert re.search(r'fixed = \[.*"refused-command"', report)
-
-    frontend.operations["split_range"] = malachi().operations["split_range"]
-    assert conform(frontend, only=only)[0] == Exit.BROKEN
+    assert conform(frontend, only=only, fixed=["refused-command"])[0] == Exit.OK
 
 
 @pytest.mark.parametrize("others", [(), ("fetch-topic",)])
@@ -216,8 +221,10 @@ def test_a_lost_replay_does_not_pass_for_an_undeclared_repair(conform, others):
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", [3, len(FIX_ORDER)])
-def test_the_plan_passes_when_it_is_made_but_not_declared(conform, number):
-    assert conform(malachi(*FIX_ORDER[number - 1].after))[0] == Exit.OK
+def test_the_plan_is_named_when_it_is_made_but_not_declared(conform, number):
+    code, report = conform(malachi(*FIX_ORDER[number - 1].after), "-x")
+
+    assert (code, "seems to have our fix" in report) == (Exit.BROKEN, True)
 
 
 @pytest.mark.long_except("expired-fence")
@@ -246,9 +253,9 @@ def test_a_change_of_the_plan_passes_when_made_and_not_when_only_declared(confor
 def test_a_fix_on_which_the_run_failed_is_not_called_untested(conform, bug, selection, change):
     code, report = conform(malachi("fetch-topic"), selection, "--runs=0", only=(), fixed=[bug])
 
-    untested = report.partition("\nNot checked: ")[2]
+    untested = report.partition("\nNot checked: ")[2].partition("\nNext: ")[0]
     assert code == Exit.BROKEN
-    assert untested.count("our model lacks them") <= untested.count("generations of groups") == 1
+    assert untested.count("generations of groups") == 1
     assert change not in untested
     assert ("fetch-topic" in untested) == (bug == "expired-range")
 
@@ -422,13 +429,12 @@ def test_an_unknown_protocol_is_refused(conform):
     assert "has to be one of documented, today" in report
 
 
-def test_an_own_fix_may_keep_any_refused_command_out_of_the_view(conform):
-    """Malachi did so for `migrating` before v0.30.0. Only the search can judge such a fix."""
+def test_an_own_fix_excuses_no_call_by_itself(conform):
+    """Malachi kept `migrating` out of its view before v0.30.0. That takes `--accept`."""
     frontend = replace(malachi(), brings=todays_adapter(Today(release=NEWEST)).brings)
     asked = {"only": ["today-a-move-is-refused"], "protocol": "v0.28.3"}
 
-    assert conform(frontend, **asked)[0] == Exit.BROKEN
-    assert conform(frontend, **asked, fixed=["refused-command:own"])[0] == Exit.UNDETERMINED
+    assert conform(frontend, **asked, fixed=["refused-command:own"])[0] == Exit.BROKEN
 
 
 def test_each_release_passes_the_scenarios_of_v0_30_0_only_by_its_own_rules(conform):

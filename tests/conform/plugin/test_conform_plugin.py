@@ -15,7 +15,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.plugin import items
-from malachi_model.checker.conform.running import results as run_results
+from malachi_model.checker.conform.running import run as run_results
 from tests.support.adapters.conformance import SERVE
 
 pytest_plugins = ["pytester"]
@@ -107,7 +107,7 @@ def test_the_plugin_prints_a_failure_like_the_terminal_report(
     failed.assert_outcomes(failed=1)
     capsys.readouterr()
     run(["conform", "run", "--config", CONFIG])
-    told = capsys.readouterr().out.partition("\nFAIL: ")[0]
+    told = capsys.readouterr().out.partition("\nFAIL (changed): ")[0]
     causes, _, rest = told.rstrip().partition(f"{ONE}: fail/state")
     report = f"{ONE}: fail/state{rest}"
     assert causes.startswith(f"configuration: {CONFIG}\n")

@@ -3,7 +3,6 @@
 import json
 import re
 import sys
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -167,7 +166,7 @@ def test_changes_against_another_release_do_not_apply_and_known_failures_keep_th
 
 
 def test_a_known_failure_does_not_excuse_its_harm(conformed):
-    scenarios = ("roll-an-answer-is-recorded",)
+    scenarios = ("roll-an-answer-is-recorded", "core-a-topic-needs")
     conformed(["harmful"], "--no-search", "--write-known", str(KNOWN), scenarios=scenarios)
 
     assert conformed(["harmful"], "--no-search", scenarios=scenarios)[0] == Exit.OK
@@ -182,13 +181,11 @@ def test_a_checkout_that_is_held_to_another_release_is_told_its_own(conformed):
     assert f"`--protocol {NEWEST.version}`" in said.splitlines()[-1], said
 
 
-@pytest.mark.parametrize(("quirks", "gone"), [([], ()), (["mute-ancestor:A"], ("mute-ancestor",))])
-def test_harm_that_has_gone_is_a_possible_fix(quirks, gone):
-    configure("today", *quirks, protocol="v0.28.3")
-    scope = bug_budgets.budgets_of("mute-ancestor", selection.DEMANDED_TODAY - selection.OF_TODAY)[
-        0
-    ]
-    scope = replace(scope, machine=replace(scope.machine, callers="v0.28.3"))
+@pytest.mark.parametrize(("release", "gone"), [("v0.28.3", ()), ("v0.30.0", ("short-set",))])
+def test_harm_that_has_gone_is_a_possible_fix(release, gone):
+    configure("today", release, protocol="v0.28.3")
+    name = "machine:produce=1,pause=2,notice=1,brokers=3,frontends=1,callers=v0.28.3"
+    scope = machine_scope(name, "it shows short-set")
 
     with AdapterSearch(configured(None)) as engine:
         result = engine.search(Budget(scope, "the reference's harms", seeks_fixes=True))
@@ -206,7 +203,6 @@ OF_THE_BUG = ("today-a-fenced-segment-expires", "roll-an-answer-is-recorded")
         (["today", "own-fence"], ("--accept",), Exit.OK, "in your own way"),
         (["today"], (), Exit.BROKEN, "so expired-fence is not fixed"),
         (["today"], ("--accept",), Exit.BROKEN, "Nothing was accepted"),
-        (["today", "expired-fence"], ("--no-search",), Exit.UNDETERMINED, "only the search can"),
     ],
 )
 def test_an_own_fix_is_accepted_like_any_change_once_its_harm_is_gone(
@@ -220,12 +216,18 @@ def test_an_own_fix_is_accepted_like_any_change_once_its_harm_is_gone(
     assert (code, words in said) == (expected, True), said
 
 
+def test_only_the_search_judges_an_own_fix(conformed):
+    code, said = conformed(["today"], "--no-search", **TODAY, fixed=["expired-fence:own"])
+
+    assert (code, "only the search can judge" in said) == (Exit.UNDETERMINED, True), said
+
+
 def test_harm_leads_the_verdict_on_an_own_fix_and_no_budget_is_praised(conformed):
     settings = {**TODAY, "fixed": ["expired-fence:own"]}
 
     _, said = conformed(["today", "harmful"], scenarios=OF_THE_BUG, **settings)
 
-    assert re.search(f"FAIL .*so expired-fence is not fixed.*Also failed: .*{OF_THE_BUG[1]}", said)
+    assert re.search(r"FAIL \(harm\).*so expired-fence is not fixed.*Also failed: ", said)
     assert "no new harm" not in said
 
 
@@ -281,7 +283,7 @@ def test_no_name_is_asked_for_that_is_declared():
 
     *_, asked = todays_bug_lines(found, ["mute-ancestor"], NEWEST, is_verbose=False)
 
-    assert asked.endswith("names them: stale-head")
+    assert asked.endswith("name them: stale-head")
 
 
 def test_a_fix_that_no_budget_shows_is_undecided(capsys):

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
+    DIFFERENCES,
     CallMismatch,
     first_diff_path,
     rule_id_of_refusal,
@@ -60,7 +61,7 @@ def with_specific_spec_rule(
     mismatch: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
     """Return the mismatch with a more specific rule, if the call and its prior state give one."""
-    if mismatch.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
+    if mismatch.outcome not in DIFFERENCES:
         return mismatch
     place = first_diff_path(mismatch.places)
     context = MismatchContext(mismatch, before, args, reply, place, *mismatch.compared)

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TextIO
 
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import UNDETERMINED, Summary
 from malachi_model.checker.conform.frontend.runner.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import LeftOut
@@ -20,6 +19,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
 from malachi_model.checker.support.verdicts import (
     Checklist,
+    Conclusion,
     Failed,
     Item,
     Passed,
@@ -79,14 +79,14 @@ class Writer:
             self._write(result_event(following))
             self._next += 1
 
-    def finish(self, summary: Summary) -> None:
+    def finish(self, summary: Summary, conclusion: Conclusion) -> None:
         """Write the remaining events and close the file. Raises OSError if a write failed."""
         for index in sorted(self._held):
             self._write(result_event(self._held[index]))
         for scope in summary.exhausted:
             for each in scope.left_out:
                 self._write(left_out_event(scope.scope, each))
-        self._write(footer_event(summary))
+        self._write(footer_event(summary, conclusion))
         self.close()
         if self._error is not None:
             raise self._error
@@ -113,9 +113,8 @@ class Writer:
             self._error = self._error or error
 
 
-def footer_event(summary: Summary) -> dict[str, object]:
+def footer_event(summary: Summary, conclusion: Conclusion) -> dict[str, object]:
     """Return the footer event, which says how the run ended."""
-    conclusion = conclusion_of(summary)
     of_release: dict[str, object] = {}
     if summary.release:
         of_release = {"release": summary.release.version, "bugs_met": dict(summary.bugs_met)}

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
+from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS
 from malachi_model.checker.conform.frontend.reports.summary import (
     UNDETERMINED,
     Summary,
@@ -12,10 +12,11 @@ from malachi_model.checker.conform.frontend.reports.terminal import failure_with
 from malachi_model.checker.conform.frontend.runner.known_failures import CheckedResult
 from malachi_model.checker.support.ci_formats import Case, Failure, junit_report
 from malachi_model.checker.support.output import write_file
+from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted
 
 
-def write_junit(summary: Summary, path: Path) -> None:
+def write_junit(summary: Summary, conclusion: Conclusion, path: Path) -> None:
     """Write a run's results to `path` as JUnit XML, with one test case per scenario."""
     facts = {"implementation": summary.implementation, "level": summary.level}
     facts |= {"claim": summary.claim, "whole": str(summary.is_whole).lower()}
@@ -33,7 +34,10 @@ def write_junit(summary: Summary, path: Path) -> None:
     passed = [each for each in summary.weighed if each.is_expected]
     reported = (*summary.failed, *passed, *summary.untested)
     cases += (_test_case(each, summary) for each in reported)
-    cases += (Case(item.name, "not tested", skipped=item.reason) for item in summary.unmet)
+    cases += (
+        Case(item.name, "not tested", skipped=item.reason)
+        for item in (*summary.unmet, *summary.unseen)
+    )
     for bug, count in summary.bugs_met.items():
         reason = f"expected failure in {counted(count, 'scenario')}"
         cases.append(Case(bug, "open bugs", skipped=reason))
@@ -41,7 +45,7 @@ def write_junit(summary: Summary, path: Path) -> None:
         text = "\n".join(summary.search.report_lines(is_verbose=False))
         cases.append(Case(harm.name, "search", [Failure(harm.reason, "fail/harm", text)]))
     suites = {"malachi-model conform": cases}
-    write_file(path, junit_report(conclusion_of(summary), suites, *facts.items(), is_strict=True))
+    write_file(path, junit_report(conclusion, suites, *facts.items(), is_strict=True))
 
 
 def _test_case(checked: CheckedResult, summary: Summary) -> Case:
@@ -51,7 +55,7 @@ def _test_case(checked: CheckedResult, summary: Summary) -> Case:
         skipped = f"known: {checked.known.reason} ({checked.known.issue})"
     elif result.outcome in UNDETERMINED:
         skipped = result.note
-    elif result.outcome.startswith("error/") or not checked.is_expected:
+    elif result.outcome in BREAKDOWNS or not checked.is_expected:
         titles = (result_title(checked, each) for each in checked.unknown or (None,))
         text = "\n".join(failure_with_rerun(checked, summary.rerun, guesses=summary.guesses))
         failures = [Failure("; ".join(titles), result.outcome, text)]

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import (
     FailureGroup,
     Rerun,
@@ -14,11 +13,11 @@ from malachi_model.checker.conform.frontend.reports.terminal import ending_lines
 from malachi_model.checker.conform.frontend.reports.tested import lines_on_tested_code
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import ANNOTATIONS, escape, github_annotation
+from malachi_model.checker.support.verdicts import Conclusion
 
 
-def markdown_report(summary: Summary) -> str:
+def markdown_report(summary: Summary, conclusion: Conclusion) -> str:
     """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
-    conclusion = conclusion_of(summary)
     heading = f"Conformance: {escape(summary.implementation)}, {conclusion.verdict}"
     above = ci_formats.markdown_page(heading, conclusion, _lines_above_rows(summary))
     notes = (*lines_on_tested_code(summary, is_verbose=False), *untested_lines(summary))

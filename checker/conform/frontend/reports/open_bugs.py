@@ -153,7 +153,7 @@ def todays_bug_lines(
     names = ", ".join(left) if is_verbose else f"{len(left)} (-v lists them)"
     yield f"open bugs of Malachi, whose own wrong answers are expected: {names}"
     if absent := ", ".join(bug for bug in results.absent_bugs if bug not in fixed):
-        yield f"not found, but free to return until `fixed` names them: {absent}"
+        yield f"possibly fixed, but `fixed` does not name them: {absent}"
 
 
 def bug_lines(

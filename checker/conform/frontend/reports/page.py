@@ -7,7 +7,6 @@ from importlib.resources import files
 
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
 from malachi_model.checker.conform.frontend.reports import terminal
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import (
     Summary,
     causes_line,
@@ -16,6 +15,7 @@ from malachi_model.checker.conform.frontend.reports.summary import (
 from malachi_model.checker.conform.frontend.reports.tested import lines_on_tested_code
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import sentence_of
 
@@ -55,12 +55,12 @@ def _renderer(package: str) -> Callable[..., str]:
     return environment.from_string(source).render
 
 
-def html_report(summary: Summary) -> str:
+def html_report(summary: Summary, conclusion: Conclusion) -> str:
     """Return the HTML report, with everything that the adapter sent escaped."""
     return render_page(
         "malachi_model.checker.conform.frontend.reports",
         summary=summary,
-        conclusion=conclusion_of(summary),
+        conclusion=conclusion,
         counted=counts_line(summary),
         causes=causes_line(summary),
         lacking=terminal.untested_lines(summary),

@@ -13,14 +13,13 @@ from pathlib import Path
 from types import MappingProxyType
 from urllib.parse import quote
 
-from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import (
     FailureGroup,
     Summary,
 )
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.runner.known_failures import PASSES
-from malachi_model.checker.support.verdicts import Failed
+from malachi_model.checker.support.verdicts import Conclusion, Failed
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import clause_of
 
@@ -66,7 +65,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 """The title and description of each SARIF rule that is not a spec rule."""
 
 
-def sarif_report(summary: Summary) -> str:
+def sarif_report(summary: Summary, conclusion: Conclusion) -> str:
     """Return the SARIF report of a run as JSON text, with at most `MOST` causes of failure."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
@@ -76,7 +75,7 @@ def sarif_report(summary: Summary) -> str:
     driver = {"name": "malachi-model", "version": version("malachi-model"), "rules": described}
     run = {
         "tool": {"driver": driver},
-        "invocations": [sarif_invocation(summary)],
+        "invocations": [sarif_invocation(summary, conclusion)],
         "results": [
             *(harm_result(harm, rules, summary) for harm in harms),
             *(cause_result(each, rules, summary) for each in wrong),
@@ -85,7 +84,7 @@ def sarif_report(summary: Summary) -> str:
         "properties": {
             "implementation": summary.implementation,
             "claim": summary.claim,
-            "conclusion": conclusion_of(summary).as_json(),
+            "conclusion": conclusion.as_json(),
         },
     }
     return json.dumps({"$schema": FORMAT, "version": "2.1.0", "runs": [run]}, indent=1) + "\n"
@@ -96,7 +95,7 @@ def message(text: str) -> dict[str, str]:
     return {"text": escape_text(text).replace("{", "{{").replace("}", "}}")}
 
 
-def sarif_invocation(summary: Summary) -> dict[str, object]:
+def sarif_invocation(summary: Summary, conclusion: Conclusion) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and any interruption or omitted results."""
     left_out = len(summary.causes) - MOST
     notified = []
@@ -108,8 +107,7 @@ def sarif_invocation(summary: Summary) -> dict[str, object]:
     if summary.bad_endings:
         text = "\n".join(ending_lines(summary.bad_endings))
         notified.append({"level": "error", "message": message(text)})
-    exit_code = conclusion_of(summary).exit_code
-    ended = {"executionSuccessful": summary.is_whole, "exitCode": int(exit_code)}
+    ended = {"executionSuccessful": summary.is_whole, "exitCode": int(conclusion.exit_code)}
     return {**ended, **({"toolExecutionNotifications": notified} if notified else {})}
 
 

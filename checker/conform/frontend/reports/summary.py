@@ -27,6 +27,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     Outcome,
 )
+from malachi_model.checker.conform.frontend.reports.open_bugs import entries_to_declare
 from malachi_model.checker.conform.frontend.runner import known_failures
 from malachi_model.checker.conform.frontend.runner.accepted import (
     NOTHING_ACCEPTED,
@@ -54,6 +55,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_names,
     shipped_scenario,
 )
+from malachi_model.checker.conform.source.changes import commits_behind
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
@@ -189,6 +191,7 @@ PLACES = 2
 """The maximum number of differing fields that are printed for one failure cause."""
 CRASHES = 3
 """The maximum number of distinct exceptions that are printed for one failure cause."""
+COMMITS = 3
 MENDED = "Take the entry off the list, or let --write-known write the list again."
 """The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
@@ -492,13 +495,12 @@ class Summary:
     errors: tuple[Failed | Untested, ...] = ()
     """What else went wrong outside the scenarios, such as a malformed welcome."""
     unmet: tuple[Untested, ...] = ()
-    """The requested profiles, random runs, scopes and files of which nothing is selected.
-
-    The declared fixes that the run could not see come last.
-    """
+    """The requested profiles, random runs, scopes and files of which nothing is selected."""
+    unseen: tuple[Untested, ...] = ()
+    """The declared fixes that the scenarios could not see."""
     fixed: DeclaredFixes = NO_FIXES
     detected: tuple[str, ...] = ()
-    """The repairs and fixes that the frontend showed, and so had to follow in every scenario."""
+    """The repairs and fixes that the frontend has shown without declaring them."""
     undeclared: tuple[str, ...] = ()
     """The bugs whose option A would explain some failures, but is not in `fixed`."""
     release: Release | None = None
@@ -514,6 +516,17 @@ class Summary:
     """With `--accept`, the file that gets the changes if the run passes."""
     version: str = ""
     """The version that the adapter has given for its checkout."""
+    checkout: Path | None = None
+    """The folder in which the adapter has run, which may be a checkout of Malachi."""
+
+    def commit_lines(self, mismatch: CallMismatch | None) -> list[str]:
+        """Return the newest commits since the release that have changed a call which differs."""
+        if not (mismatch and mismatch.op and self.checkout and self.release):
+            return []
+        commits = commits_behind(self.checkout, self.release, mismatch.op, mismatch.rule_id)
+        lines = [f"may come from: {commit}" for commit in commits[:COMMITS]]
+        more = len(commits) - COMMITS
+        return lines + [f"or from {more} earlier (`conform changes` lists them)"] * (more > 0)
 
     @cached_property
     def changes(self) -> list[FoundChange]:
@@ -522,6 +535,12 @@ class Summary:
         return self.acceptance.found_in(
             Sighting(result.scenario, change) for result in results for change in result.changes
         )
+
+    @property
+    def to_declare(self) -> list[str]:
+        """The entries of `fixed` for those of our fixes that the frontend seems to have."""
+        found = entries_to_declare(self.detected, self.fixed.repairs) if self.is_today else []
+        return self.fixed.without_own_ways(found)
 
     @property
     def guesses(self) -> bool:

@@ -13,7 +13,6 @@ from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
 from malachi_model.checker.conform.frontend.reports.open_bugs import (
     bug_lines,
-    entries_to_declare,
     required_repair_lines,
     todays_bug_lines,
 )
@@ -82,7 +81,8 @@ def change_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     for found in summary.changes:
         yield f"{'new' if found.is_new else 'accepted'} change: {found.title}"
         if found.is_new or is_verbose:
-            yield from (f"  {line}" for line in found.example_lines())
+            lines = (*found.example_lines(), *summary.commit_lines(found.mismatch))
+            yield from (f"  {line}" for line in lines)
 
 
 def ending_lines(endings: Sequence[BadEnding]) -> Iterator[str]:
@@ -123,10 +123,10 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
         yield summary.interruption
     yield from lines_on_tested_code(summary, is_verbose=is_verbose)
     yield from _open_bug_lines(summary, is_verbose=is_verbose)
-    if undeclared := [name for name in summary.detected if name not in summary.repairs]:
+    undeclared = [name for name in summary.detected if name not in summary.repairs]
+    if undeclared and not summary.is_today:
         yield f"detected, and so required in every scenario: {', '.join(undeclared)}"
-    found = entries_to_declare(summary.detected, summary.fixed.repairs) if summary.is_today else []
-    if entries := summary.fixed.without_own_ways(found):
+    if entries := summary.to_declare:
         yield f"add to `fixed`, once all of their changes are made: {', '.join(entries)}"
         yield f"  {summary.fixed.with_entries(entries).setting}"
     yield from required_repair_lines(summary.repairs)
@@ -173,6 +173,7 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
     yield f"{causes_line(summary)}{hint}:"
     for number, group in enumerate(summary.causes, 1):
         yield f"{number}. {group.title} ({group.scenario_count_text})"
+        yield from (f"     {line}" for line in summary.commit_lines(group.mismatch))
         if is_short and group.advice:
             yield f"     {group.advice}"
         if not is_short:

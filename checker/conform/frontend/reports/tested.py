@@ -6,7 +6,10 @@ for it passes with all its steps. Random scenarios name no rules.
 
 from collections.abc import Collection, Iterator, Sequence
 
-from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    BREAKDOWNS,
+    unobserved_spec_rules,
+)
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.serving_calls import (
@@ -24,9 +27,10 @@ def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterat
     if met := [f"{bug} in {counted(count, 'scenario')}" for bug, count in summary.bugs_met.items()]:
         yield f"expected failures, by known bugs of Malachi's code: {', '.join(met)}"
     passed = [checked.result for checked in summary.weighed if checked.result.outcome == "pass"]
+    called = {op for result in passed for op in result.scenario.ops}
+    yield from _unrun_lines(summary, called)
     if not passed or summary.failed or summary.level == "L0":
         return
-    called = {op for result in passed for op in result.scenario.ops}
     every = sorted(WIRE_OPERATIONS if summary.is_today else OPERATIONS)
     if summary.exports:
         every, called = sorted(summary.exports), {name for result in passed for name in result.ran}
@@ -44,6 +48,19 @@ def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterat
     yield f"rules that an adapter cannot show: {names}"
     if other := sorted({op for result in passed for op in result.other_choices}):
         yield f"passed with other replies or requests than the reference's: {', '.join(other)}"
+
+
+def _unrun_lines(summary: Summary, called: Collection[str]) -> Iterator[str]:
+    """Yield the frontend's functions that no scenario has run. `called` has the passed calls."""
+    unrun = summary.never_ran if summary.weighed else []
+    failures = (failure for each in summary.weighed for failure in each.result.failures)
+    # An adapter that hangs or exits cannot say what ran in that scenario.
+    is_lost = any(failure.mismatch.outcome in BREAKDOWNS for failure in failures)
+    if plain := [name for name in unrun if name not in called]:
+        survived = " that the adapter survived" * is_lost
+        yield f"functions that ran in no scenario{survived}: {', '.join(plain)}"
+    for name in filter(called.__contains__, unrun):
+        yield f"the adapter answers the call {name} with other functions, so yours is not tested"
 
 
 def _tested_line(

@@ -67,10 +67,15 @@ class FoundChange:
     is_new: bool
 
     @property
+    def mismatch(self) -> mismatches.CallMismatch:
+        """The difference that shows it best."""
+        return self.sightings[0].change.mismatch
+
+    @property
     def title(self) -> str:
         """One line on the first call that differs."""
         count = counted(len({it.scenario.id for it in self.sightings}), "scenario")
-        return f"{mismatches.summarise(self.sightings[0].change.mismatch)} ({count})"
+        return f"{mismatches.summarise(self.mismatch)} ({count})"
 
     def example_lines(self) -> Iterator[str]:
         """Yield a call for each of the first symptoms, with what is allowed and what came."""
@@ -198,10 +203,10 @@ def _entry(where: str, table: object) -> AcceptedChange:
     )
 
 
-def accepted_toml(found: FoundChange, notes: Iterable[str] = ()) -> str:
+def accepted_toml(found: FoundChange) -> str:
     """Format an entry, below comments for its reviewer."""
     entry = found.entry
-    comments = (f"# {printable(line)}" for line in (found.title, *found.example_lines(), *notes))
+    comments = (f"# {printable(line)}" for line in (found.title, *found.example_lines()))
     fields = toml_lines({"against": entry.against, "reason": entry.reason}).splitlines()
     symptoms = (f"  {toml_value(symptom)}," for symptom in sorted(entry.symptoms))
     pins = toml_lines({name: " ".join(it) for name, it in sorted(entry.scenarios.items())})

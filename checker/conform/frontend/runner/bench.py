@@ -7,10 +7,11 @@ whether a frontend has one.
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache
 
 from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
+    BREAKDOWNS,
     CallMismatch,
     CauseKey,
 )
@@ -81,12 +82,28 @@ class PlayResult:
     changes: tuple[Change, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class DeclaredProtocol:
+    """The protocol that the configuration asks for."""
+
+    today: Today | None = None
+    """A release of Malachi without the fixed bugs; None for the documented protocol."""
+    repairs: frozenset[str] = frozenset()
+    """The declared repairs, which apply to a release."""
+    fixes: LocalFixes = ()
+    """The other declared fixes."""
+
+
+DOCUMENTED = DeclaredProtocol()
+
+
 @dataclass(slots=True)
 class Bench:
     """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
 
     connect: Connect
     limits: Limits
+    protocol: DeclaredProtocol = DOCUMENTED
     keep_lines: bool = False
     restarts: int = 0
     fatal: set[str] = field(default_factory=set)
@@ -98,14 +115,7 @@ class Bench:
     """The results of the scenarios that detect the frontend's repairs; None until then."""
     bad_endings: list[BadEnding] = field(default_factory=list)
     """What `finish` has found, here or in the workers that played for this bench."""
-    fixes: LocalFixes = ()
-    """The fixes that the user has declared, other than repairs."""
-    today: Today | None = None
-    """Today's protocol, if the frontend has to follow that and not the documented one."""
-    declared: frozenset[str] = frozenset()
-    """The repairs that the user has declared, for today's protocol."""
     acceptance: Acceptance = NOTHING_ACCEPTED
-    _is_detecting: bool = False
     _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
     """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
@@ -127,68 +137,40 @@ class Bench:
         return self._ensure_started()[0]
 
     def detect_repairs(self, level: Level) -> ProbeResults:
-        """Play the probes, only the first time, and return which repairs the frontend has.
+        """Play the probes, only the first time, and return what the later scenarios require.
 
-        Scenarios that are played afterwards require these repairs, and any fixes that were found.
+        Under a release, they only find out which declared fixes lie in the frontend. The documented
+        protocol also allows our repairs and experimental fixes without a declaration.
         """
-        breakdown: CallMismatch | None = None
-
-        def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
-            """Play a probe at level L1 or higher, unless the adapter has broken down in one."""
-            nonlocal breakdown
-            if breakdown is not None:
-                return breakdown
-            mismatch = self.play(scenario, scenario.steps, max(level, "L1"), repairs).mismatch
-            if mismatch is not None and mismatch.outcome.startswith("error/"):
-                breakdown = mismatch
-            return mismatch
-
-        def plain(probe: RepairProbe) -> Seen | None:
-            """Recognise the usual result without trying all repairs, which is much slower."""
-            # A low level, a declared fix or the freedom `refused` may let a repair pass this too.
-            if level != "L3" or self.fixes or probe.repair == "listed-replicas":
-                return None
-            return None if play(probe.scenario, Repairs(trials=())) else "documented"
-
-        def passes(scenario: Scenario, repairs: Repairs) -> bool:
-            scenario, skipped = without_lacking_queries(welcome, scenario)
-            is_fit = OPTIONAL_READS.issuperset(skipped) and not missing_features(welcome, scenario)
-            return is_fit and play(scenario, repairs) is None
-
         if self.found is not None:
             return self.found
-        welcome, self._is_detecting = self.welcome(), True
-        if self.today:
-            obstacle = partial(why_unplayable, welcome)
-            found = probe_declared(self.declared, obstacle, passes)
-            further = undeclared_repairs(self.declared - found.unconfirmed, obstacle, passes)
-            self.found = replace(found, undeclared=further)
-            absent = absent_bugs(self.today, self.repairs(frozenset()), passes)
-            self.found = replace(self.found, absent_bugs=tuple(absent))
-            self.today = replace(self.today, fixed_bugs=self.today.fixed_bugs.union(absent))
+        welcome = self.welcome()
+        prober = Prober(self, welcome, level)
+        if self.protocol.today:
+            self.found = probe_declared(self.protocol.repairs, prober.obstacle, prober.passes)
         else:
-            found = run_probes(lambda probe: why_unplayable(welcome, probe) or plain(probe), play)
+            found = run_probes(lambda it: prober.obstacle(it) or prober.plain(it), prober.play)
             playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
-            self.found = with_protocol(found, playable, passes)
-        for fix in self.fixes:
-            self._settle(fix, play)
-        self._is_detecting = False
+            self.found = with_protocol(found, playable, prober.passes)
+        for fix in self.protocol.fixes:
+            self.found = replace(self.found, fixes=prober.settled(fix))
         return self.found
 
-    def _settle(
-        self, fix: LocalFix, play: Callable[[Scenario, Repairs], CallMismatch | None]
-    ) -> None:
-        """Decide for the whole run whether the frontend's calls follow a declared fix."""
-        welcome, index = self.welcome(), self.fixes.index(fix)
-        inner, outer = self.fixes[:index], self.fixes[index + 1 :]
+    def seeming_fixes(self, level: Level) -> ProbeResults:
+        """Add the fixes that a frontend seems to have beyond its release. That is only advice."""
+        found, prober = self.detect_repairs(level), Prober(self, self.welcome(), level)
+        if (today := self.protocol.today) is None:
+            return found
+        declared = self.protocol.repairs - found.unconfirmed
+        further = undeclared_repairs(declared, prober.obstacle, prober.passes)
+        absent = absent_bugs(today, self.repairs(frozenset(further)), prober.passes)
+        return replace(found, undeclared=further, absent_bugs=tuple(absent))
 
-        def passes(scenario: Scenario, choice: LocalFixes) -> bool:
-            if missing_features(welcome, scenario) or needs_missing_hash(welcome, scenario):
-                return False
-            self.fixes = (*inner, *choice, *outer)
-            return play(realistic_scenario(scenario), self.repairs(frozenset())) is None
-
-        self.fixes = (*inner, *settle_fix(fix, passes), *outer)
+    @property
+    def fixes(self) -> LocalFixes:
+        """The declared fixes that are no repairs, as far as they lie in the frontend."""
+        settled = self.found.fixes if self.found else None
+        return self.protocol.fixes if settled is None else settled
 
     def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
         """Return the cause with which the first scenario of a known bug of Malachi fails.
@@ -211,10 +193,8 @@ class Bench:
     def repairs(self, demanded: frozenset[str]) -> Repairs:
         """Return the protocol of the frontend: what was detected so far, and `demanded`."""
         found = self.found or ProbeResults({})
-        if self.today:
-            return repairs_of(
-                demanded=demanded.union(self.declared - found.unconfirmed, found.undeclared)
-            )
+        if self.protocol.today:
+            return repairs_of(demanded=demanded | self.protocol.repairs - found.unconfirmed)
         return repairs_of(found.repairs, demanded, (), found.trials, found.certain)
 
     def play(
@@ -223,33 +203,38 @@ class Bench:
         steps: tuple[Step, ...],
         level: Level,
         repairs: Repairs | None = None,
+        fixes: LocalFixes | None = None,
     ) -> PlayResult:
-        """Play steps once; start the adapter if needed, and stop it if the connection fails."""
+        """Play steps once; start the adapter if needed, and stop it if the connection fails.
+
+        `repairs` and `fixes` try out another protocol than the declared one.
+        """
+        # A probe that may differ would show every repair.
+        accepts = self.acceptance.in_scenario(scenario) if repairs is None else None
+        fixes = self.fixes if fixes is None else fixes
         repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
             channel, welcome = self._ensure_started()
         except ChannelError as error:
             not_started = CallMismatch(error.outcome, 0, "", "", str(error))
             return PlayResult(not_started, 0, self.stderr_tail())
-        if self.fixes or self.today:
+        if fixes or self.protocol.today:
             unseen = welcome.capabilities.unseen
-            fixes = tuple(fix for fix in self.fixes if not fix.is_imitated(unseen))
-            today = repairs.today or self.today
+            fixes = tuple(fix for fix in fixes if not fix.is_imitated(unseen))
+            today = repairs.today or self.protocol.today
             if today and FETCH in unseen:  # the adapter updates the views, as documented
                 today = today.without("TDY-14")
             repairs = repairs_of(
                 repairs.allowed, repairs.demanded, fixes, repairs.trials, repairs.certain, today
             )
         recorder = RecordingChannel(channel) if self.keep_lines else None
-        # A probe that may differ would show every repair.
-        accepts = None if self._is_detecting else self.acceptance.in_scenario(scenario)
         given = scenario.backend, level, self._oracle_answers, repairs, accepts
         session = AdapterSession(recorder or channel, welcome, *given)
         mismatch = session.run(steps)
         written = channel.new_stderr() if isinstance(channel, Program) else b""
         stderr = b"" if mismatch is None else written
         lines = tuple(recorder.lines if recorder else ())
-        is_broken = mismatch is not None and mismatch.outcome.startswith("error/")
+        is_broken = mismatch is not None and mismatch.outcome in BREAKDOWNS
         if mismatch is not None and not is_broken and welcome.capabilities.exports:
             is_broken = session.reset() is not None  # a function that has failed has run too
         if is_broken:
@@ -308,21 +293,69 @@ class Bench:
         return self._channel, self._welcome
 
 
+@dataclass(slots=True)
+class Prober:
+    """Plays probes at level L1 or higher, until the adapter breaks down in one."""
+
+    bench: Bench
+    welcome: Welcome
+    level: Level
+    breakdown: CallMismatch | None = None
+
+    def play(
+        self, scenario: Scenario, repairs: Repairs, fixes: LocalFixes | None = None
+    ) -> CallMismatch | None:
+        """Return the mismatch of a probe, or None."""
+        if self.breakdown is not None:
+            return self.breakdown
+        level = max(self.level, "L1")
+        mismatch = self.bench.play(scenario, scenario.steps, level, repairs, fixes).mismatch
+        if mismatch is not None and mismatch.outcome in BREAKDOWNS:
+            self.breakdown = mismatch
+        return mismatch
+
+    def passes(self, scenario: Scenario, repairs: Repairs) -> bool:
+        """Return whether the adapter can play a scenario, and passes it with these repairs."""
+        welcome = self.welcome
+        scenario, skipped = without_lacking_queries(welcome, scenario)
+        is_fit = OPTIONAL_READS.issuperset(skipped) and not missing_features(welcome, scenario)
+        return is_fit and self.play(scenario, repairs) is None
+
+    def obstacle(self, probe: RepairProbe) -> Seen | None:
+        """Return why the adapter cannot play a probe, or None if it can."""
+        if probe.repair in self.welcome.capabilities.unseen:
+            return "unseen"
+        return None if self._can_play(probe.scenario) else "unsupported"
+
+    def plain(self, probe: RepairProbe) -> Seen | None:
+        """Recognise the usual result without trying all repairs, which is much slower."""
+        # A low level, a declared fix or the freedom `refused` may let a repair pass this too.
+        if self.level != "L3" or self.bench.fixes or probe.repair == "listed-replicas":
+            return None
+        return None if self.play(probe.scenario, Repairs(trials=())) else "documented"
+
+    def settled(self, fix: LocalFix) -> LocalFixes:
+        """Return the declared fixes, once it is known whether the frontend's calls follow this."""
+        fixes, repairs = self.bench.fixes, self.bench.repairs(frozenset())
+        inner, outer = fixes[: fixes.index(fix)], fixes[fixes.index(fix) + 1 :]
+
+        def passes(scenario: Scenario, choice: LocalFixes) -> bool:
+            tried = (*inner, *choice, *outer)
+            can_play = self._can_play(scenario)
+            return can_play and not self.play(realistic_scenario(scenario), repairs, tried)
+
+        return (*inner, *settle_fix(fix, passes), *outer)
+
+    def _can_play(self, scenario: Scenario) -> bool:
+        welcome = self.welcome
+        return not (missing_features(welcome, scenario) or needs_missing_hash(welcome, scenario))
+
+
 repairs_of = cache(Repairs)
 """Creates a `Repairs` object, and returns the same object for equal arguments.
 
 The cache of the reference's results is keyed by identity, so it needs that.
 """
-
-
-def why_unplayable(welcome: Welcome, probe: RepairProbe) -> Seen | None:
-    """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
-    if probe.repair in welcome.capabilities.unseen:
-        return "unseen"
-    is_unfit = missing_features(welcome, probe.scenario) or needs_missing_hash(
-        welcome, probe.scenario
-    )
-    return "unsupported" if is_unfit else None
 
 
 def start_error(error: ChannelError, stderr: bytes) -> StartError:

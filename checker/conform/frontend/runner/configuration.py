@@ -18,7 +18,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     local_fixes_of,
 )
 from malachi_model.checker.conform.frontend.runner.accepted import NOTHING_ACCEPTED, Acceptance
-from malachi_model.checker.conform.frontend.runner.bench import Bench, Connect
+from malachi_model.checker.conform.frontend.runner.bench import Bench, Connect, DeclaredProtocol
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,
@@ -122,14 +122,14 @@ class AdapterSpec:
         self, limits: Limits, acceptance: Acceptance = NOTHING_ACCEPTED, *, keep_lines: bool = False
     ) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
-        bench = Bench(self.connector(limits), limits, keep_lines=keep_lines, acceptance=acceptance)
-        self.set_protocol_of(bench)
-        return bench
+        connect = self.connector(limits)
+        return Bench(connect, limits, self.declared, keep_lines=keep_lines, acceptance=acceptance)
 
-    def set_protocol_of(self, bench: Bench) -> None:
-        """Let a bench that has played nothing yet demand this adapter's protocol and fixes."""
-        bench.today, bench.fixes = self.today, local_fixes_of(self.fixed)
-        bench.declared = (OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs)
+    @property
+    def declared(self) -> DeclaredProtocol:
+        """The protocol that the frontend has to follow."""
+        repairs = (OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs)
+        return DeclaredProtocol(self.today, repairs, local_fixes_of(self.fixed))
 
     @property
     def arguments(self) -> tuple[str, ...]:

@@ -1,8 +1,9 @@
-"""Decides from the probes which one protocol a frontend follows.
+"""Finds out from the probes which repairs and fixes a frontend has.
 
-A frontend need not declare its repairs and fixes, but it cannot change them from call to call. For
-example, one fix leaves splits and merges to the next refresh. A frontend that applies its splits
-does not have that fix, so a merge that is missing from its view is a mistake.
+Under a release of Malachi, one that is not declared is only advice. Under the documented protocol
+a frontend need not declare them, but it cannot change them from call to call. For example, one fix
+leaves splits and merges to the next refresh. A frontend that applies its splits does not have that
+fix, so a merge that is missing from its view is a mistake.
 
 Only fixed scenarios decide. So no result depends on which others run, or in which process.
 """

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
+    DIFFERENCES,
     CallMismatch,
     rule_id_of_state,
 )
@@ -39,7 +40,7 @@ def first_wrong_call(
         ):
             watched.append((index, BrokerCall(step.broker, "metadata")))
     first = play(tuple(step for _, step in watched), max(welcome.level, "L2"))
-    if first is None or first.outcome not in {"fail/effect", "fail/reply", "fail/state"}:
+    if first is None or first.outcome not in DIFFERENCES:
         return None
     index, played = watched[first.step]
     step = steps[index]

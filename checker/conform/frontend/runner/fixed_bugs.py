@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 
+from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import (
     DEMANDED_TODAY,
     FETCH,
@@ -36,16 +37,12 @@ from malachi_model.checker.support.verdicts import Untested
 OUTSIDE = "an adapter shows only the frontend's calls"
 IMITATED = "the adapter imitates that code"
 UNSHOWN = "no scenario of this run tells it from the old behaviour"
-OF_CALLERS = "routing, the probes of a recovery, moves by compare-and-set, and the coordinators"
-UNMODELLED = "generations of groups, purges, legal holds, batch formats and inherited positions"
 
 
 def unseen_rules(adapter: AdapterSpec, welcome: Welcome) -> Iterator[Untested]:
     """Yield an item for the rules of today's protocol that no scenario can show."""
     if not adapter.today:
         return
-    yield Untested(OF_CALLERS, "no server runs", is_optional=True)
-    yield Untested(UNMODELLED, "our model lacks them", is_optional=True)
     needed = (op for op in SERVING_CALLS if op not in OPTIONAL_QUERIES)
     if lacking := ", ".join(op for op in needed if op not in welcome.ops):
         yield Untested(f"the scenarios with {lacking}", "not in this adapter", is_optional=True)
@@ -98,7 +95,7 @@ def _failed_changes(results: Sequence[ScenarioResult]) -> set[str]:
 
     To pass, a change needs all of its scenarios. To fail, one is enough.
     """
-    failed = [result for result in results if result.outcome.startswith("fail/")]
+    failed = [result for result in results if result.outcome in FAILURES]
     names = {result.scenario.id for result in failed}
     changes = {change for change, own in SHOWN_BY.items() if not names.isdisjoint(own)}
     changes.update(probe.repair for probe in probes() if probe.scenario.id in names)

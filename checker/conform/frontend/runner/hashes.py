@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES, CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, foreign_step
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
@@ -93,7 +93,7 @@ def detect_wrong_hashes(
         declared = bench.welcome().capabilities
         if (declared.placement if defect is PLACEMENT else declared.position) != "phash2":
             continue
-        is_wrong = _outcome(bench, probe(4), level).startswith("fail/")
+        is_wrong = _outcome(bench, probe(4), level) in FAILURES
         if is_wrong and _outcome(bench, probe(1), level) == "pass":
             yield defect
 

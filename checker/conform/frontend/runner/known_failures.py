@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
-from datetime import date, timedelta
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
@@ -107,6 +107,11 @@ class CheckedResult:
     def is_expected(self) -> bool:
         """Whether the result is as expected: a pass or a known failure."""
         return not self.complaint
+
+
+def today() -> date:
+    """Return today's date in UTC, which decides whether a known failure has expired."""
+    return datetime.now(UTC).date()
 
 
 def read_known(path: Path) -> tuple[KnownFailure, ...]:

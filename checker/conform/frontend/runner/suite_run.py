@@ -18,6 +18,8 @@ from functools import partial
 
 from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
+    BREAKDOWNS,
+    FAILURES,
     CallMismatch,
     CauseKey,
     Outcome,
@@ -228,11 +230,11 @@ class Trial:
         again if they find any.
         """
         first = self._play(self.scenario.steps)
-        is_working = first.mismatch is None or first.mismatch.outcome.startswith("fail/")
+        is_working = first.mismatch is None or first.mismatch.outcome in FAILURES
         if is_working and self.bench.found is None:
-            declared = self.bench.fixes
             found = self.bench.detect_repairs(self.level)
-            if found.repairs or found.trials or self.bench.today or self.bench.fixes != declared:
+            is_other = self.bench.protocol.repairs or self.bench.fixes != self.bench.protocol.fixes
+            if found.repairs or found.trials or is_other:
                 return self._play(self.scenario.steps)
         return first
 
@@ -251,7 +253,7 @@ class Trial:
         # A built-in probe tests one repair, so any failure in it counts against that repair.
         if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
-        if repair is None and (today := self.bench.today):
+        if repair is None and (today := self.bench.protocol.today):
             for rule_id in WRAPPERS_OF_RULE:
                 # Several rules may explain one run: without a horizon, no seal lowers it either.
                 is_explained = passes(replace(repairs, today=today.without(rule_id)))
@@ -299,7 +301,7 @@ class Trial:
     ) -> CallMismatch:
         """Return the mismatch, with any earlier one that this level misses, and its command."""
         is_explained = mismatch.bug or mismatch.rule_id.startswith(("REP-", "TDY-"))
-        if is_explained or not mismatch.outcome.startswith("fail/"):
+        if is_explained or mismatch.outcome not in FAILURES:
             return mismatch
 
         def play(watched: tuple[Step, ...], level: Level) -> CallMismatch | None:
@@ -339,7 +341,7 @@ class Trial:
         if again != mismatch.signature:
             note = f"once {mismatch.signature}, then {again or 'pass'}"
             return ScenarioResult(self.scenario, "flaky", None, first.calls, mismatch, note=note)
-        if mismatch.outcome.startswith("error/"):
+        if mismatch.outcome in BREAKDOWNS:
             self.bench.fatal.add(mismatch.signature)
             return first
         shrunk, near = self._shrink(self.scenario.steps, mismatch)
@@ -395,7 +397,7 @@ class Trial:
             if mismatch is None:
                 return
             shrunk = steps[: mismatch.step + 1]
-            if mismatch.outcome.startswith("error/"):
+            if mismatch.outcome in BREAKDOWNS:
                 # The adapter broke down. Report that if it is reproducible, and look no further.
                 if failure_signature(self._play(steps)) == mismatch.signature:
                     yield ShrunkFailure(mismatch, shrunk)

@@ -5,6 +5,7 @@ Its scenarios still fail: a small fix can do harm, and `check` tests that only o
 
 from collections.abc import Sequence
 
+from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
@@ -22,23 +23,22 @@ def undeclared_fixes(
     bench: Bench, results: Sequence[ScenarioResult], level: Level
 ) -> tuple[str, ...]:
     """Return the bugs whose option A makes failed scenarios pass, the best explanation first."""
-    failed = [result.scenario for result in results if result.outcome.startswith("fail/")]
-    if not (bench.today and failed):
+    failed = [result.scenario for result in results if result.outcome in FAILURES]
+    if not ((today := bench.protocol.today) and failed):
         return ()
     bench.detect_repairs(level)
     declared = bench.fixes
     entries = (options_of(BUGS[bug])[0].entry for bug in LOCAL_FIXES)
-    every = NO_FIXES.with_entries(entries).on(bench.today.release)
+    every = NO_FIXES.with_entries(entries).on(today.release)
     explained = {}
     for fix in local_fixes_of(every):
         if fix.is_demanded and all(fix.bug != other.bug for other in declared):
-            bench.fixes = (*declared, fix)
             explained[fix.bug] = {
                 scenario.id
                 for scenario in failed[:MOST_REPLAYED]
-                if bench.play(scenario, scenario.steps, level).mismatch is None
+                if bench.play(scenario, scenario.steps, level, fixes=(*declared, fix)).mismatch
+                is None
             }
-    bench.fixes = declared
 
     bugs, covered = [], set[str]()
     for bug in sorted(explained, key=lambda bug: -len(explained[bug])):

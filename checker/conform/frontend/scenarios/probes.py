@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Literal
 
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS, CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Step,
@@ -28,6 +28,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     FETCH,
     HORIZON,
     OF_FRONTENDS,
+    LocalFixes,
     Repairs,
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -256,6 +257,8 @@ class ProbeResults:
     """The repairs that a frontend of today's protocol has, although `fixed` does not say so."""
     absent_bugs: tuple[str, ...] = ()
     """The bugs of today's protocol that the frontend lacks, although `fixed` does not say so."""
+    fixes: LocalFixes | None = None
+    """The declared fixes that are no repairs, once it is settled which lie in the frontend."""
 
     @property
     def repairs(self) -> frozenset[str]:
@@ -272,7 +275,7 @@ class ProbeResults:
 
     @property
     def required(self) -> tuple[str, ...]:
-        """The names of the repairs and fixes that every scenario requires of this frontend."""
+        """The names of the repairs and fixes that the frontend has without declaring them."""
         # A frontend's own horizon is hidden, so too little of that repair is checked to name it.
         repairs = sorted(self.certain - {HORIZON})
         fixed = (*(fix.names[0] for fix in self.trials), *self.absent_bugs)
@@ -313,7 +316,7 @@ def run_probes(
         mismatch = play(probe.scenario, Repairs(others, own))
         if mismatch is None:
             seen[name] = "repaired"
-        elif mismatch.outcome.startswith("error/"):
+        elif mismatch.outcome in BREAKDOWNS:
             break
         else:
             is_documented = play(probe.scenario, Repairs(others)) is None

@@ -1,11 +1,10 @@
-"""Lists what the test of a frontend was asked to check, so that all reports share one verdict.
+"""The third stage: derives the one verdict that all reports show.
 
 Each part of the test becomes an item that is `Passed`, `Failed` or `Untested`. For example, a
 scenario that needs a call which the adapter lacks is `Untested`, and prevents a pass. An item with
 `is_optional` is only mentioned. `Summary.weighed` has the results of all played scenarios.
 """
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -27,10 +26,14 @@ from malachi_model.checker.support.verdicts import (
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.releases import release_for
 
+BEYOND_A_FRONTEND = (
+    "No server runs, so routing, recovery and the coordinators are not tested. Our model lacks"
+    " generations of groups, purges, legal holds, batch formats and inherited positions."
+)
 RANKS = {HARM: 0, CHANGED: 2}
 
 
-def conclusion_of(summary: Summary) -> Conclusion:
+def judge(summary: Summary) -> Conclusion:
     """Return the verdict on a run."""
     items: list[Item] = [
         *summary.errors,
@@ -40,7 +43,7 @@ def conclusion_of(summary: Summary) -> Conclusion:
         *_unplayed(summary),
     ]
     if summary.weighed:
-        items += summary.unmet
+        items += (*summary.unmet, *summary.unseen)
         items += _beyond_the_adapter(summary)
         items += _parts_of_scopes(summary)
         items += _untried_repairs(summary)
@@ -56,22 +59,18 @@ def conclusion_of(summary: Summary) -> Conclusion:
     protocol = release_title(summary.release) if summary.release else protocol_with(summary.repairs)
     if summary.fixed:
         protocol += f"; {summary.fixed.title}"
-    checklist = Checklist(protocol, claim, items, summary.search.limits, _next_step(summary))
+    beyond = BEYOND_A_FRONTEND if summary.release and summary.weighed else ""
+    limits = f"{summary.search.limits} {beyond}".strip()
+    checklist = Checklist(protocol, claim, items, limits, _next_step(summary))
+    has_passed = conclude(checklist).verdict == "PASS"
     if summary.accepts_into:
-        advice = _after_accepting(summary, has_passed=conclude(checklist).verdict == "PASS")
+        advice = _after_accepting(summary, has_passed=has_passed)
         checklist = replace(checklist, next_step=f"{advice} {checklist.next_step}".strip())
-    conclusion = conclude(checklist)
     # Only a pass names every untested item, and no declared fix may go unmentioned.
-    said = "\n".join(conclusion.lines[1:])
-    unnamed = [item.name for item in summary.unmet if not _is_named(item.name, said)]
-    if not (summary.fixed and unnamed) or conclusion.verdict == "PASS":
-        return conclusion
-    limits = f"Nor does this run say anything about: {'; '.join(unnamed)}. {checklist.limits}"
-    return conclude(replace(checklist, limits=limits.rstrip()))
-
-
-def _is_named(name: str, text: str) -> bool:
-    return re.search(rf"{re.escape(name)}(,| and | \()", text) is not None
+    if summary.unseen and not has_passed:
+        unseen = f"This run says nothing about: {'; '.join(it.name for it in summary.unseen)}."
+        checklist = replace(checklist, limits=f"{unseen} {checklist.limits}".strip())
+    return conclude(checklist)
 
 
 def _scenarios(summary: Summary) -> Iterator[Item]:
@@ -115,14 +114,7 @@ def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
         yield Untested(name, "the adapter lacks such queries", is_optional=True)
     if unrun := summary.never_ran:
         name = f"{len(unrun)} of the frontend's {len(summary.exports)} public functions"
-        failures = (failure for each in summary.weighed for failure in each.result.failures)
-        # An adapter that hangs or exits cannot say what ran in that scenario.
-        is_lost = any(failure.mismatch.outcome.startswith("error/") for failure in failures)
-        said = f"ran in no scenario{' that the adapter survived' * is_lost}: {', '.join(unrun)}"
-        passed = (each.result for each in summary.weighed if each.result.outcome == "pass")
-        if calls := sorted({op for it in passed for op in it.scenario.ops}.intersection(unrun)):
-            said += f"; other functions answer the adapter's {listed(calls)}"
-        yield Untested(name, said, is_optional=True)
+        yield Untested(name, "no scenario ran them", is_optional=True)
     if summary.opaque:
         name = f"{counted(len(summary.opaque), 'field')} of the state"
         yield Untested(name, f"the adapter cannot show {listed(summary.opaque)}", is_optional=True)
@@ -187,6 +179,11 @@ def _after_a_difference(summary: Summary) -> str:
             f"Your checkout has the version {summary.version}, for which we have the rules of"
             f" {fitting.version}. Choose those with `--protocol {fitting.version}`."
         )
+    if summary.to_declare:
+        return (
+            f"Your frontend seems to have our fix of {listed(summary.to_declare)}. If you meant"
+            f" that, declare `{summary.fixed.with_entries(summary.to_declare).setting}`."
+        )
     if bugs := summary.fixed.without_own_ways(summary.undeclared):
         fixed = summary.fixed.with_entries(f"{bug}:A" for bug in bugs)
         return (
@@ -202,6 +199,6 @@ def _after_a_difference(summary: Summary) -> str:
         )
     elif summary.release and not summary.version:
         advice += " If your frontend follows another release, name that with --protocol."
-    if summary.fixed.entries:
+    if len(summary.fixed.entries) > len(summary.fixed.own_ways):
         advice += ' For a fix that is not ours, write "BUG:own" in `fixed`.'
     return advice
