@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 _NOISE = re.compile(r'^ *@\w*doc (?:~S)?""".*?"""|^ *#[^\n]*| # [^\n"]*$', re.MULTILINE | re.DOTALL)
 _END = r"(?=^  (?:def\w* |@|use |require |alias |import )|^end)"
-_CLAUSE = re.compile(rf"^  def(?:p|delegate)? (\w+[?!]?)(.*?){_END}", re.MULTILINE | re.DOTALL)
+_DEF = re.compile(rf"^  def(?:p|delegate)? (\w+[?!]?)(.*?){_END}", re.MULTILINE | re.DOTALL)
 _ATTRIBUTE = re.compile(rf"^  @(\w+) (.*?){_END}", re.MULTILINE | re.DOTALL)
 _TAG = re.compile(r"\(\s*(?:(?:%\w+\{\} = )?\w+,\s*)?\{?:(\w+)")
 _CALL = re.compile(r"(?<![\w.:@])(?:([A-Z]\w*)\.)?([a-z_]\w*[?!]?)(?=\(|/\d)")
@@ -43,11 +43,11 @@ def functions_in(module: str, source: str) -> dict[str, Function]:
     code = _NOISE.sub("", source.replace("\r\n", "\n"))
     attributes = dict(_ATTRIBUTE.findall(code))
     texts: defaultdict[str, str] = defaultdict(str)
-    for name, clause in _CLAUSE.findall(code):
-        constants = [attributes.get(it, "") for it in re.findall(r"@(\w+)", clause)]
-        text = " ".join([clause, *constants])
+    for name, body in _DEF.findall(code):
+        constants = [attributes.get(it, "") for it in re.findall(r"@(\w+)", body)]
+        text = " ".join([body, *constants])
         texts[name] += text
-        if tag := _TAG.match(clause):
+        if tag := _TAG.match(body):
             texts[f"{name}:{tag[1]}"] += text
     return {f"{module}.{name}": _function(module, text) for name, text in texts.items()}
 
