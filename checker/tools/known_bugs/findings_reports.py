@@ -44,8 +44,8 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import (
     run_picture,
 )
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults, print_results
-from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
+from malachi_model.checker.report.malachi.runs.todays_runs import HarmfulRun
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

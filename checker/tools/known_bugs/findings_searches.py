@@ -23,7 +23,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.common.endings import (
     DOCUMENTED,
 )
-from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun, find_harmful_run
+from malachi_model.checker.report.malachi.runs.todays_runs import HarmfulRun, find_harmful_run
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

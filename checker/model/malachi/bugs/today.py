@@ -58,7 +58,6 @@ class Status:
     lacks_caller: bool = False
     repairs: tuple[str, ...] = ()
     promise: str = ""
-    switch: str = ""
     fixed_in: FixedIn | None = None
     """Where Malachi has closed it, if a release that we model could still reach it."""
 

@@ -35,9 +35,9 @@ from malachi_model.checker.report.malachi.exunit.node_tests import (
     node_test_commands,
     node_test_in_words,
 )
-from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import sequence_svg
+from malachi_model.checker.report.malachi.runs.todays_runs import HarmfulRun
 from malachi_model.checker.search.report import Trace
 
 ONE_NODE = "`f1` and `b1` are one node."

@@ -2,5 +2,4 @@
 
 `tests_of_bugs/` has the body of each bug's tests, `rig_helper.exs` starts the nodes and is their
 client, and `findings_helper.exs` decides which tests run. `node_tests` makes files of these.
-`todays_runs` finds the model's run of a bug, which its report shows.
 """

@@ -52,7 +52,7 @@ from malachi_model.checker.model.scopes.scopes import (
     scope_named,
 )
 from malachi_model.checker.model.scopes.users_code import with_users_code
-from malachi_model.checker.report.malachi.exunit import todays_runs
+from malachi_model.checker.report.malachi.runs import todays_runs
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
