@@ -35,11 +35,12 @@ from malachi_model.checker.model.malachi.bugs.plan import advised_changes
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
+    ADVICE,
     DeclaredFixes,
     label,
 )
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, closed_cases
-from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
 from malachi_model.checker.model.scopes.budget_trial import BudgetTrial, with_fixes
@@ -56,7 +57,6 @@ from malachi_model.checker.report.common.failures import broken_lines
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     HARMS,
     compared_lines,
-    how_to_declare,
 )
 from malachi_model.checker.report.malachi.exunit.node_tests import tested_changes
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
@@ -373,8 +373,8 @@ class Fixes(Subject):
         yield from filter(None, [bug_budgets.limit_of_variations(items)])
         if self.is_whole and (reported := self._reported_runs()):
             yield (
-                f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"
-                " order made worse: see `malachi-model spec holes.md`."
+                f"It leaves out {counted(len(reported), 'stored run')} that our own"
+                " repairs make worse: see `malachi-model spec fixes.md`."
             )
         if bugs := sorted({bug for each in tried for bug in each.bugs}):
             yield f"Open bugs violate the machine's invariants: {listed(bugs)}. {PAST_BUGS_LIMIT}"
@@ -386,14 +386,10 @@ class Fixes(Subject):
 
     def _next_step(self, results: Results, items: Sequence[Item]) -> str:
         if not results.is_broken:
-            return self.fixed.advice() if all(map(allows_a_pass, items)) else ""
-        entries = {fix.entry for fix in self.fixed.entries}
-        for option in (options_of(fix.bug)[0] for fix in self.fixed.entries if fix.bug.warning):
-            if option.entry in entries and entries < set(option.passing_entries):
-                return f"{option.entry}: {how_to_declare(option)}"
+            return ADVICE if all(map(allows_a_pass, items)) else ""
         if missing_fix := results.closing.details:
             return f"This run passes if you also fix {missing_fix}."
-        return "`malachi-model findings --plan --all` lists our complete fixes, in order."
+        return "`malachi-model findings NAME --all` says which other fixes ours needs."
 
     def as_json(self, results: Results, /) -> dict[str, object]:
         """Return the field `fixed`."""

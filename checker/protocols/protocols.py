@@ -347,8 +347,8 @@ def protocol_of_release(release: Release) -> Protocol:
 
 @cache
 def planned_protocol() -> Protocol:
-    """Return the oldest release after all of `findings --plan --all`. It has only random runs."""
-    from malachi_model.checker.model.malachi.bugs.repair_order import STEPS
+    """Return the oldest release with all fixes of our model. It has only random runs."""
+    from malachi_model.checker.model.malachi.bugs.repair_order import PLANNED_CHANGES
 
     return _OfCalls(
         name="planned",
@@ -358,7 +358,7 @@ def planned_protocol() -> Protocol:
         json_field="planned_sampled",
         seeds_suffix=" of the planned protocol",
         callers=OLDEST.version,
-        repairs=tuple(STEPS),
+        repairs=PLANNED_CHANGES,
     )
 
 

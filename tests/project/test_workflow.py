@@ -36,11 +36,11 @@ WITH_THE_STAND_IN = (OUTSIDE_THE_BROKER[0], OUTSIDE_THE_BROKER[2])
 """The stand-in has no nodes, so `mix test` passes only while it skips every test."""
 OPTIONS = {
     option.passing_entries or (option.entry,): option
-    for bug in BUGS.values()
-    if bug.test_has_run
-    for option in options_of(bug)
+    for name in ("counter-off-edge", "empty-before-last", "expired-range", "low-horizon")
+    for option in options_of(BUGS[name])
+    if option.is_advised or name == "low-horizon"
 }
-"""The options of the bugs with a tried test, by their value of `fixed`. A step has only one."""
+"""Some options that pass, and one that fails alone, by their value of `fixed`."""
 
 
 @pytest.fixture

@@ -56,8 +56,7 @@ from malachi_model.checker.tools.known_bugs.findings_selection import (
     "--plan",
     "is_plan",
     is_flag=True,
-    help="List the small fixes that we have tried together in Malachi, in their order. With --all,"
-    " list the larger repairs of our model instead.",
+    help="List the small fixes that we have tried together in Malachi, in their order.",
 )
 @click.option(
     "--issue",
@@ -117,7 +116,7 @@ def findings(
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     modes["--here"] = is_here
-    others = (is_account, are_closed, is_whole and not is_plan, folder)
+    others = (is_account, are_closed, is_whole, folder)
     forbid_mixing(modes, has_others=any(others))
     forbid_json(modes, form)
     if is_here:
@@ -131,7 +130,7 @@ def findings(
     else:
         show_notes(fixed)
     if is_plan or is_issue:
-        return show_plan(names, form, is_whole=is_whole) if is_plan else show_bug_report(names)
+        return show_plan(names, form) if is_plan else show_bug_report(names)
     if is_account:
         if names or folder is not None or are_closed:
             said = "--places lists all areas, and takes no NAME, --remedies or --out"

@@ -18,7 +18,8 @@ from malachi_model.checker.machine.variables import CONSTANTS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
+from malachi_model.checker.model.malachi.bugs.plan import PLAN
+from malachi_model.checker.model.malachi.bugs.repair_order import repairs_needed_by
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import all_assumptions
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -153,11 +154,8 @@ def describe_repair(name: str) -> Facts:
     yield from spec_rule_sentences([REPAIRS[name].rule_id])
     yield "why", find(REPAIRS[name].rule_id).clauses[0].why
     yield "needs", ", ".join(repairs_needed_by(name))
-    if name in STEPS:
-        yield (
-            "the plan",
-            f"step {STEPS[name]} of {max(STEPS.values())}: malachi-model findings --plan --all",
-        )
+    if name in PLAN:
+        yield "in Malachi", f"It changes {', '.join(PLAN[name].places)}. {PLAN[name].change}"
     yield from (
         ("fixes", f"{it.name}: {it.title}") for it in RANKED_PROTOCOL_BUGS if name in it.repairs
     )

@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
     counterexample_named,
 )
-from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.model.malachi.fixes.declared_fixes import ADVICE, NO_FIXES, DeclaredFixes
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.registry import LIVE_SCENARIOS
@@ -35,7 +35,6 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     plan_lines,
     summary_lines,
     table_lines,
-    tried_plan_lines,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import (
     bug_report,
@@ -84,7 +83,7 @@ def show_fixes(
     if is_ignored:
         mention_ignored_fixes("this report", config)
     elif form == "text":
-        say("\n".join(map(printable, (*fixed.lines(), f"Next: {fixed.advice()}", ""))))
+        say("\n".join(map(printable, (*fixed.lines(), f"Next: {ADVICE}", ""))))
 
 
 def show_notes(fixed: DeclaredFixes) -> None:
@@ -260,14 +259,14 @@ def show_counterexamples(names: Sequence[str], searched: RecordResults, *, is_wh
         say(total if names else f"{total}. {COUNTEREXAMPLES_AND_BUGS}")
 
 
-def show_plan(names: Sequence[str], form: Format, *, is_whole: bool) -> Exit:
-    """Print the tried fixes, or with `is_whole` the repairs. Raises CommandError for any name."""
+def show_plan(names: Sequence[str], form: Format) -> Exit:
+    """Print the tried fixes. Raises CommandError for any name."""
     if names:
         raise CommandError("--plan lists all fixes, and takes no NAME")
     if form == "json":
         write_json("plan", plan_json())
     else:
-        say("\n".join(plan_lines() if is_whole else tried_plan_lines()))
+        say("\n".join(plan_lines()))
     return Exit.OK
 
 

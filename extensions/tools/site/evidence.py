@@ -10,7 +10,6 @@ from malachi_model.checker.conform.frontend.reports.event_stream import RunEvent
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, OPEN_BUGS
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
@@ -114,8 +113,7 @@ def known_bugs_page() -> nodes.section:
         "Known bugs and counterexamples",
         paragraph(f"{bug_count_sentence()} These matter most: {', '.join(FIRST)}."),
         table(bug_overview.COLUMNS, rows),
-        paragraph(f"{bug_overview.LEGEND} The last column is the step of the plan that fixes it."),
-        plan_section(),
+        paragraph(bug_overview.LEGEND),
     )
     for each in bug_overview.SUBJECTS.values():
         lines = bug_overview.counterexample_statuses(each).items()
@@ -130,20 +128,6 @@ def known_bugs_page() -> nodes.section:
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
     page += section("Assumptions, not bugs", paragraph(words), bullets(broken), anchor="assumed")
     return page
-
-
-def plan_section() -> nodes.section:
-    """Return the steps of the advised order, each with the bugs it closes."""
-    steps = {f"{step.number}. {step.name}": step.closes for step in FIX_ORDER}
-    rows = (
-        row([[heading], [link(name, f"findings.html#{name}") for name in closed]])
-        for heading, closed in steps.items()
-    )
-    words = (
-        "Adopt the repairs in this order. `malachi-model findings --plan --all` also says where"
-        " each changes the code, and what it costs."
-    )
-    return section("The plan", paragraph(words), table(("step", "closes"), rows), anchor="plan")
 
 
 def defects_page(rows: Sequence[SpecRuleRow]) -> nodes.section:

@@ -98,7 +98,6 @@ class Bug:
     withdrawn: str = ""
     needs_split: bool = False
     needs_setting: str = ""
-    test_has_run: bool = False
     tried: TriedFix | None = None
     repairs: Sequence[str] = ()
     """The repairs that close all of it, in the plan's order, without those that they need."""
@@ -125,8 +124,6 @@ class Bug:
     warning_run: str = ""
     risk: str = ""
     leaves: Sequence[str] = ()
-    passes_after: int = 0
-    passes_with: Sequence[str] = ()
     not_checked: str = ""
     deviating_run: str = ""
     breaks: Sequence[str] = ()

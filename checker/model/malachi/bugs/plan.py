@@ -2,6 +2,7 @@
 
 In that order, a *change* is a repair, or a local fix of the model, which has the name of its bug. A
 *step* is one or more changes that are released together. The order was found on `PLAN_RELEASE`.
+We no longer advise it, but it gives an entry of `fixed` such as "low-horizon" its meaning.
 """
 
 import re
@@ -15,11 +16,9 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
     bugs_in,
 )
-from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, STEPS
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.model.malachi.bugs.repair_order import LISTED
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.reference.releases import NAMED
-from malachi_model.reference.today_table import ADOPTED
 
 TRIED_BUGS: tuple[Bug, ...] = tuple(BUGS[name] for name in LISTED["tried"]["order"])
 """The bugs with a tried fix, in the order in which we made those."""
@@ -32,53 +31,32 @@ PLANNED_BUGS: Mapping[str, Bug] = bugs_in(PLAN_RELEASE)
 
 @dataclass(frozen=True, slots=True)
 class PlannedRepair:
-    """One repair of the advised order."""
+    """One repair that Malachi lacks, in the terms of its code."""
 
     number: int
-    """Its position among the repairs. `STEPS` has its step."""
+    """Its position among the repairs."""
     name: str
     places: Sequence[str]
     change: str
     cost: str
     closes: Sequence[str]
     """The bugs whose last repair this is."""
-    tests: Sequence[str]
-    """The counterexamples with an ExUnit test whose last repair this is."""
     after: Sequence[str] = ()
     """The bugs with a local fix that this repair would make more likely."""
-
-    @property
-    def heading(self) -> str:
-        """The repair with its step, such as `3. keep-edge`."""
-        return f"{STEPS[self.name]}. {self.name}"
-
-    @property
-    def changes_metadata(self) -> bool:
-        """Whether it changes the Raft state machine of the control plane."""
-        return any(place.startswith("Metadata.") for place in self.places)
 
 
 def _planned_repairs() -> Iterator[PlannedRepair]:
     """Yield the repairs, each with its own cost or else that of `spec/repairs.md`."""
     chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
-    tested = [each for each in STATUSES.values() if each.promise and each.was_reachable]
     for number, name in enumerate(LISTED["plan"], 1):
         closes = [it.name for it in PLANNED_BUGS.values() if name in it.repairs[-1:]]
-        tests = [it.counterexample for it in tested if name in it.repairs[-1:]]
         fields = {"cost": costs[name], **LISTED["plan"][name]}
-        yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
+        yield PlannedRepair(number, name, closes=closes, **fields)
 
 
 PLAN: Mapping[str, PlannedRepair] = {each.name: each for each in _planned_repairs()}
 """The repairs that Malachi needs by name, in order."""
-AFTERWARDS: str = LISTED["afterwards"]
-"""A sentence on the repairs that Malachi does not need yet."""
-
-
-def repairs_after(steps: int) -> list[str]:
-    """Return the repairs that Malachi already has, and so many of the planned ones."""
-    return [*ADOPTED, *list(PLAN)[:steps]]
 
 
 def planned_repairs(bug: Bug) -> list[PlannedRepair]:
@@ -110,7 +88,7 @@ def bugs_closed_by(changes: Collection[str]) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class FixStep:
-    """One step of the advised order."""
+    """One step of the order of the repairs."""
 
     number: int
     changes: tuple[str, ...]
@@ -121,11 +99,6 @@ class FixStep:
     def after(self) -> frozenset[str]:
         """The changes of this step and of all earlier ones."""
         return self.before.union(self.changes)
-
-    @property
-    def name(self) -> str:
-        """Its changes, as in `read-horizon+confirm-end`."""
-        return "+".join(self.changes)
 
     @property
     def closes(self) -> tuple[str, ...]:
@@ -152,11 +125,6 @@ FIX_ORDER: tuple[FixStep, ...] = tuple(_fix_steps())
 def step_of(bug: Bug) -> FixStep | None:
     """Return the step that closes a bug, if one does."""
     return next((step for step in FIX_ORDER if bug.name in step.closes), None)
-
-
-def next_step(fixed: Collection[str]) -> FixStep | None:
-    """Return the first step that closes a bug which is not among the `fixed` ones."""
-    return next((step for step in FIX_ORDER if set(step.closes).difference(fixed)), None)
 
 
 def unplanned_bugs() -> list[str]:

@@ -10,7 +10,6 @@ from malachi_model.checker.machine.bug_files import (
     remainders_in,
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import (
-    STEPS,
     in_plan_order,
     repairs_needed_by,
 )
@@ -46,11 +45,10 @@ class ProtocolBug:
 
 
 def repair_in_words(name: str) -> str:
-    """Return a description of a repair: its rule, its step, and the repairs that it needs."""
+    """Return a description of a repair: its rule, and the repairs that it needs."""
     repair = REPAIRS[name]
     needs = " and ".join(repairs_needed_by(name))
-    step = f", step {STEPS[name]} of the plan" if name in STEPS else ""
-    said = f"{name} ({repair.rule_id}{step}): {sentence_of(repair.rule_id)}"
+    said = f"{name} ({repair.rule_id}): {sentence_of(repair.rule_id)}"
     return f"{said} Adopt it only with {needs}." if needs else said
 
 

@@ -4,7 +4,7 @@
 that one.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.support.inputs import shipped_toml
@@ -12,10 +12,8 @@ from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import ADOPTED
 
 LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "plan.toml")
-STEPS: Mapping[str, int] = {
-    name: number for number, changes in enumerate(LISTED["order"], 1) for name in changes
-}
-"""The step of the advised order, by the name of a repair or of a bug with a local fix."""
+PLANNED_CHANGES: tuple[str, ...] = tuple(name for step in LISTED["order"] for name in step)
+"""The repairs that Malachi lacks, and the bugs with a complete local fix in the model."""
 ORDER: tuple[str, ...] = tuple(dict.fromkeys((*ADOPTED, *LISTED["plan"], *REPAIRS)))
 """The repairs that Malachi has, then the steps of the plan, then those that it does not need."""
 

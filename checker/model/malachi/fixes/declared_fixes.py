@@ -17,9 +17,6 @@ from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.machine.bug_files import (
-    bugs_not_in,
-)
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import UserSource
 from malachi_model.checker.model.malachi.bugs.bugs import (
@@ -30,7 +27,6 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
     advised_changes,
     bugs_closed_by,
-    next_step,
     step_of,
 )
 from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, Function, Rules
@@ -53,6 +49,7 @@ RULE_NAMES = COMPOSITE.union(
 """The rules that a file may replace."""
 OWN_WAY = "own"
 TRIED = "tried"
+ADVICE = "`malachi-model findings --plan` lists the fixes that we have tried."
 
 
 @dataclass(frozen=True, eq=False)
@@ -223,10 +220,9 @@ class DeclaredFixes:
     def incomplete_steps(self) -> list[str]:
         """Return a warning for each step of the order of which these fixes have only a part."""
         return [
-            f"You have only a part of step {step.number} of our order, which may do harm:"
-            f" release it together with {listed(missing)}."
+            f"Without {listed(missing)}, {listed(made)} may do harm: release them together."
             for step in FIX_ORDER
-            if self.changes.intersection(step.changes)
+            if (made := [name for name in step.changes if name in self.changes])
             and (missing := [name for name in step.changes if name not in self.ours.covered])
         ]
 
@@ -262,7 +258,7 @@ class DeclaredFixes:
             "entries": [fix.entry for fix in self.entries],
             "changes": sorted(self.changes),
             "bugs": list(self.bugs),
-            "next": self.advice(),
+            "next": ADVICE,
         }
 
     def lines(self) -> list[str]:
@@ -294,19 +290,6 @@ class DeclaredFixes:
             else f"Note: Malachi {self.release.version} does not have {fix.bug.name} yet."
             for fix in self.closed
         ]
-
-    def advice(self) -> str:
-        """Return a sentence on the next step of the advised order."""
-        gone = bugs_not_in(self.release.version).union(self.bugs)
-        if any(fix.is_tried for fix in self.entries):
-            return "`malachi-model findings --plan` lists all fixes that we have tried."
-        if (step := next_step(gone)) is None:
-            return "Every step of our order of fixes is done."
-        bugs = listed([name for name in step.closes if name not in gone])
-        return (
-            f"Step {step.number} of our order fixes {bugs}."
-            " `malachi-model findings --plan --all` has its changes, and its line of `fixed`."
-        )
 
 
 NO_FIXES = DeclaredFixes()

@@ -11,7 +11,6 @@ from malachi_model.checker.machine.bug_files import (
 )
 from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
 from malachi_model.checker.model.malachi.bugs.plan import (
-    FIX_ORDER,
     PLAN_RELEASE,
     advised_changes,
     earlier_fixes,
@@ -49,12 +48,8 @@ class FixOption:
     @property
     def passing_entries(self) -> tuple[str, ...]:
         """A value of `fixed` that has this option and passes `check`, if we know one."""
-        bug = self.bug
-        if self.is_advised and (step := step_of(bug)):
-            return step.fixed
-        if bug.passes_after:
-            return *FIX_ORDER[bug.passes_after - 1].fixed, *bug.passes_with, self.entry
-        return ()
+        step = step_of(self.bug)
+        return step.fixed if step and self.is_advised else ()
 
     @property
     def with_prerequisites(self) -> ChangeSet:

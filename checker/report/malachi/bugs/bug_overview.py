@@ -2,7 +2,6 @@
 and each protocol bug.
 """
 
-import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
@@ -24,18 +23,11 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     file_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
-    AFTERWARDS,
-    FIX_ORDER,
     PLAN,
-    PLAN_RELEASE,
-    PLANNED_BUGS,
     TRIAL,
     TRIED_BUGS,
-    PlannedRepair,
     earlier_fixes,
     planned_repairs,
-    step_of,
-    unplanned_bugs,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
@@ -45,18 +37,15 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import (
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import TRIED
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
-from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
-    advice,
     how_to_declare,
 )
-from malachi_model.checker.report.malachi.exunit.node_tests import has_node_test, node_test_in_words
+from malachi_model.checker.report.malachi.exunit.node_tests import node_test_in_words
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference.releases import NEWEST
-from malachi_model.reference.repair_table import REPAIRS
 
 WIDTH = 100
-COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
+COLUMNS = ("bug", "harm", "trigger", "evidence")
 FIX_FIRST = (
     "These five matter most. We ranked the bugs by their harm, and by how easily they happen."
 )
@@ -79,10 +68,6 @@ SUBJECTS: Mapping[str, Bug | ProtocolBug] = {
     **{it.name: it for it in RANKED_PROTOCOL_BUGS if it.name not in BUGS},
 }
 """Malachi's bugs and then the other protocol bugs, by name."""
-NEW_COMMANDS = (
-    "A repair that changes `Metadata` changes a Raft state machine, so it needs a new machine"
-    " version."
-)
 
 
 def assumed_counterexamples() -> dict[str, Assumption]:
@@ -100,12 +85,6 @@ def bug_count_sentence() -> str:
         f"Malachi {NEWEST.version} has {len(OPEN_BUGS)} open bugs, of which {hiding} can lose"
         " or hide records."
     )
-
-
-def closed_sentence() -> str:
-    """Return a sentence that names the closed bugs, each with the release of its fix."""
-    names = (f"{bug.name} ({bug.fixed_in.release})" for bug in BUGS.values() if bug.fixed_in)
-    return f"Malachi has fixed {', '.join(names)}."
 
 
 def not_counted_sentences() -> str:
@@ -142,9 +121,8 @@ def condition_in_words(bug: Bug) -> str:
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
-    """Return a bug's cells in the table. Its repair is the step of the plan that closes it."""
-    repair = f"step {step.number}" if (step := step_of(bug)) else "none"
-    return bug.name, bug.harm, bug.trigger, bug.evidence, repair
+    """Return a bug's cells in the table."""
+    return bug.name, bug.harm, bug.trigger, bug.evidence
 
 
 def table_lines(bugs: Iterable[Bug], last_column: str) -> Iterator[str]:
@@ -223,11 +201,6 @@ def line_in_words(bug: Bug, place: str) -> str:
     return f"`{place}` ({file_of(place)}:{bug.places[place].line} at {bug.commit[:8]})"
 
 
-def place_in_words(place: str) -> str:
-    """Format a function that the plan changes with its file and the plan's commit."""
-    return f"`{place}` ({file_of(place)} at {PLAN_RELEASE.commit[:8]})"
-
-
 def model_commands(bug: Bug) -> list[str]:
     """Return the commands that show the model's runs of a bug that is no protocol bug,
     if it has any.
@@ -297,8 +270,7 @@ def larger_fix(bug: Bug) -> str:
     before += [f"the repair `{step.name}`" for step in planned_repairs(bug) if step not in own]
     if before:
         sentences.append(
-            f"This builds on {', then '.join(before)}, which"
-            " `malachi-model findings --plan --all` describes."
+            f"This builds on {', then '.join(before)}, which `malachi-model explain` describes."
         )
     return " ".join(sentences)
 
@@ -318,7 +290,6 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
     places = [f"{line_in_words(bug, name)}: {place.fault}" for name, place in bug.places.items()]
     where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
     commands = ", ".join(model_commands(bug))
-    upgrade = f"Upgrade to {bug.fixed_in.release}. For older code: " if bug.fixed_in else ""
     facts = {
         "Status": status_in_words(bug),
         "In Malachi": bug.known_upstream,
@@ -335,7 +306,6 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "Fix A": where + smallest_fix(bug),
         "Its risk": "" if bug.warning else bug.risk,
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
-        "With repairs": upgrade + advice(bug, recorded().results),
         "Its test": node_test_in_words(bug),
         "On real nodes": bug.on_nodes,
         "Caveats": bug.doubt,
@@ -437,7 +407,7 @@ def all_descriptions() -> Iterator[str]:
     yield "To see a counterexample: findings F6. Where we looked for bugs: findings --places"
 
 
-def tried_plan_lines() -> Iterator[str]:
+def plan_lines() -> Iterator[str]:
     """Yield the fixes that we have tried in Malachi, in their order, and the bugs without one."""
     yield paragraph(
         f"We made these {len(TRIED_BUGS)} small fixes in Malachi {TRIED_ON.version}, in this order,"
@@ -457,63 +427,6 @@ def tried_plan_lines() -> Iterator[str]:
         yield from fact_lines({heading: text for heading, text in facts.items() if text})
     untried = ", ".join(name for name, bug in OPEN_BUGS.items() if not bug.tried)
     yield from ("", paragraph(f"We have tried no fix of these open bugs: {untried}."))
-    yield "The larger repairs of our model: malachi-model findings --plan --all"
-
-
-def plan_lines() -> Iterator[str]:
-    """Yield the order of the repairs: each change under the number of its step."""
-    yield fill(
-        f"These changes close the bugs of Malachi {PLAN_RELEASE.version} in our model, and have"
-        f" never run in Malachi. {closed_sentence()} Release the changes that have the same number"
-        " together. The model takes shortcuts, so first read the limits in `malachi-model spec"
-        f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
-        WIDTH,
-    )
-    for step in FIX_ORDER:
-        for name in step.changes:
-            if name in PLAN:
-                yield from ("", f"{PLAN[name].heading} ({REPAIRS[name].rule_id})")
-                yield from fact_lines(facts_of_step(PLAN[name]))
-            else:
-                yield from ("", f"{step.number}. {name}", *fact_lines(_facts_of_fix(BUGS[name])))
-        yield from fact_lines({"Then declare": f"fixed = {json.dumps(step.fixed)}"})
-    left = ", ".join(unplanned_bugs())
-    yield from (
-        "",
-        fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
-        fill(f"No step fixes these open bugs: {left}.", WIDTH, break_on_hyphens=False),
-    )
-
-
-def _facts_of_fix(bug: Bug) -> dict[str, str]:
-    """Return the paragraphs that describe a local fix in the order, by heading."""
-    tests = "no test"
-    if has_node_test(bug):
-        tests = f"mix test --only finding:{bug.name}"
-    elif bug.scenarios or bug.is_fixed_in_frontend:
-        # Half a fix can pass the scenarios that show the bug, so the advice names none.
-        tests = "conform run, once the fix is declared"
-    places = ", ".join(line_in_words(bug, place) for place in bug.places)
-    return {
-        "Where": places,
-        "Change": bug.fix,
-        "Closes": bug.name,
-        "Turns green": tests,
-    }
-
-
-def facts_of_step(step: PlannedRepair) -> dict[str, str]:
-    """Return the paragraphs that describe a step of the plan, by heading."""
-    later = [it.name for it in PLANNED_BUGS.values() if step in planned_repairs(it)]
-    tested = (name for name in step.closes if has_node_test(BUGS[name]))
-    tests = " ".join(f"--only finding:{name}" for name in tested)
-    return {
-        "Where": ", ".join(map(place_in_words, step.places)),
-        "Change": " ".join([*(f"First fix {each}." for each in step.after), step.change]),
-        "Cost": step.cost,
-        "Closes": ", ".join(step.closes) or f"no bug in full; it is needed for {', '.join(later)}",
-        "Turns green": f"mix test {tests}" if tests else "no test",
-    }
 
 
 def fact_lines(facts: Mapping[str, str]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Says in words and in JSON where a bug is in the order of the repairs, and what a fix changes."""
+"""Says how to declare a fix of the model, and what it changes in a run."""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import (
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, FixResult, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, Logged
 from malachi_model.checker.report.malachi.runs.notation import script_text
-from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.support.wording import counted
 
 HARMS = {
     Harm.LOSS: "an acknowledged record is lost or hidden",
@@ -37,26 +37,11 @@ HARMS = {
 NOT_IN_ORDER = "it is no step of the advised order"
 
 
-def advice(bug: Bug, results: Results) -> str:
-    """Return a bug's place in the advised order."""
-    option, step = recommended_option(bug, results), step_of(bug)
-    if option is None or step is None:
-        return "None. No step of our order of fixes closes this bug."
-    said = f"Option {option.letter}, as step {step.number} of the {len(FIX_ORDER)} in our order"
-    said += ", and only after the earlier steps." if step.before else "."
-    if len(step.changes) > 1:
-        said += f" Release {', '.join(f'`{name}`' for name in step.changes)} together."
-    return said
-
-
 def outcome_of_option_a(bug: Bug) -> str:
     """Return when `check` fails for a smaller fix, and what that fix leaves of its bug."""
     sentences = []
     if bug.warning:
         sentences.append(f"Alone, it fails `check` on {PLAN_RELEASE.version}.")
-    if bug.passes_after:
-        others = f", with {listed(bug.passes_with)}" if bug.passes_with else ""
-        sentences.append(f"It passes after step {bug.passes_after}{others}.")
     if bug.leaves:
         sentences.append(f"The bug stays open: {bug.open_cases}.")
     return " ".join(sentences)
@@ -64,11 +49,9 @@ def outcome_of_option_a(bug: Bug) -> str:
 
 def how_to_declare(option: FixOption) -> str:
     """Return what to put into `fixed` for an option, and what `check` then says."""
-    line = f"`fixed = {json.dumps(option.passing_entries)}`"
-    if option.is_advised:
-        return f"After its whole step, declare {line}."
-    entry = line if option.passing_entries else f'`"{option.entry}"` in `fixed`'
-    return f"{outcome_of_option_a(option.bug)} Declare it with {entry}.".lstrip()
+    if entries := option.passing_entries:
+        return f"With the fixes that have to come first, declare `fixed = {json.dumps(entries)}`."
+    return f'{outcome_of_option_a(option.bug)} Declare `"{option.entry}"` in `fixed`.'.lstrip()
 
 
 def compared_lines(script: Script, before: Rules, after: Rules) -> Iterator[str]:

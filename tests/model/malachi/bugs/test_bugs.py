@@ -33,7 +33,6 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     PLAN,
     PLAN_RELEASE,
     planned_repairs,
-    repairs_after,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
@@ -45,11 +44,9 @@ from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
     SUBJECTS,
     brief_lines,
-    bug_row,
     facts_of,
     model_commands,
     overview_lines,
-    plan_lines,
     proposal_for,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
@@ -60,7 +57,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.checker.tools.known_bugs.findings_here import has_schedule
-from malachi_model.checker.tools.known_bugs.findings_json import bug_json
+from malachi_model.checker.tools.known_bugs.findings_json import bug_json, plan_json
 from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator
@@ -276,9 +273,8 @@ def test_exactly_the_bugs_that_showed_on_real_nodes_say_what_was_seen_there():
 @pytest.mark.parametrize(
     "bug", [it for it in BUGS.values() if it.unrepaired], ids=lambda it: it.name
 )
-def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
-    assert bug_row(bug)[-1] == "none"
-    assert (bug.name in list(plan_lines())[-1]) == (not bug.fixed_in)
+def test_a_bug_that_no_repair_closes_says_so_in_the_plan_and_its_texts(bug):
+    assert (bug.name in plan_json()["unrepaired"]) == (not bug.fixed_in)
     assert facts_of(bug)["Fix B"].startswith("We know no complete fix.")
     assert "We know no complete fix." in bug_report(bug)
 
@@ -335,27 +331,18 @@ def test_the_blank_primary_shows_its_counterexample_and_names_the_assumptions_th
     assert "In Malachi: group commit" in capsys.readouterr().out
 
 
-def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
-    """Likewise, each reachable counterexample with an ExUnit test (`promise`) belongs
-    to exactly one step.
-    """
+def test_the_plan_has_the_repairs_of_each_bug_and_closes_it_once():
     closed = [name for each in PLAN.values() for name in each.closes]
-    tested = [it.counterexample for it in STATUSES.values() if it.promise and it.was_reachable]
 
-    assert all({*REPAIRS[it.name].needs} <= {*repairs_after(it.number)} for it in PLAN.values())
     assert all({*each.repairs} <= PLAN.keys() for each in BUGS.values())
     assert sorted(closed) == sorted(each.name for each in BUGS.values() if each.repairs)
-    assert sorted(it for each in PLAN.values() for it in each.tests) == sorted(tested)
 
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", BUGS_OF_THE_DESIGN, ids=lambda each: each.name)
 def test_a_bug_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
-    """The bug's scripts do no harm with the repairs up to its step, nor with the whole plan.
-
-    `python -m bench.cross_checks.adoption` searches all scopes after each step.
-    """
+    """The bug's scripts do no harm with the repairs up to its step, nor with the whole plan."""
     (step,) = (each for each in PLAN.values() if bug.name in each.closes)
 
     # This script sets a group back on purpose, which commit-upward refuses.
@@ -414,7 +401,6 @@ def test_the_plan_has_each_tried_fix_after_those_that_it_needs_with_an_entry_tha
     assert all({*fix["after"]} <= {*order[:at]} for at, fix in enumerate(tried))
     assert list(declared.bugs) == [fix["bug"] for fix in tried if not fix["is_partial"]]
     assert not declared.changes
-    assert "--plan --all" not in declared.advice()
 
 
 @pytest.mark.parametrize(
@@ -424,22 +410,6 @@ def test_the_plan_has_each_tried_fix_after_those_that_it_needs_with_an_entry_tha
 def test_a_bug_that_no_tried_fix_closes_cannot_be_declared_as_tried(entry, said):
     with pytest.raises(CommandError, match=said):
         read_fixes([entry], Path())
-
-
-def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
-    assert run(["findings", "--plan", "--all"]) == 0
-    paragraphs = capsys.readouterr().out.split("\n\n")
-    assert run(["findings", "--plan", "--format", "json"]) == 0
-    report = json.loads(capsys.readouterr().out)
-
-    headings = [
-        each.partition("\n")[0].partition(" (")[0] for each in paragraphs if "Where" in each
-    ]
-    steps = enumerate(report["order"], 1)
-    assert [f"{number}. {name}" for number, changes in steps for name in changes] == headings
-    assert ", ".join(report["unrepaired"]) in " ".join(paragraphs[-1].split())
-    assert {"blank-primary", "forked-tail"} <= set(report["unrepaired"])
-    assert "stale-ring" not in report["unrepaired"]
 
 
 def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):

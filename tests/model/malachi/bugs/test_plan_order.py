@@ -6,51 +6,39 @@ A *repair* is a named change to Malachi's protocol. The *plan* numbers those tha
 
 import json
 import re
-from itertools import pairwise
-from pathlib import Path
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import step_of
+from malachi_model.checker.model.malachi.bugs.plan import PLAN
 from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
     SUBJECTS,
-    bug_row,
     facts_of,
-    plan_lines,
 )
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.known_ids import describe_repair
 from malachi_model.checker.tools.known_bugs import findings_reports as command
-from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import ADOPTED
 
-ROOT = Path(__file__).resolve().parents[4]
 NAME = rf"(?<![\w-])({'|'.join(REPAIRS)})(?![\w-])"
-NUMBERED = rf"(\d+)\. {NAME}"
-PLAN = {
-    name: int(number) for number, name in re.findall(f"(?m)^{NUMBERED}", "\n".join(plan_lines()))
-}
-"""The steps as `findings --plan --all` prints them. Everything else is compared with these."""
 
 
 def assert_in_order(names):
     """Assert that the repairs among `names` are in the order of the repair plan."""
-    steps = [PLAN[each] for each in names if each in PLAN]
+    steps = [PLAN[each].number for each in names if each in PLAN]
     assert steps == sorted(steps), names
 
 
 def assert_described_in_order(text):
-    """Check a text that describes repairs one by one: their order, numbers and needs."""
-    described = re.findall(rf"{NAME} \((?:REP-\d+, )?step (\d+) of the plan\)", text)
-    assert [(name, str(PLAN[name])) for name, _ in described] == described
-    assert_in_order([name for name, _ in described])
+    """Check a text that describes repairs one by one: their order and needs."""
+    described = re.findall(rf"{NAME} \(REP-\d+\):", text)
+    assert_in_order(described)
     for needs in re.findall(r"Adopt it only with [^.]*", text):
         assert_in_order(re.findall(NAME, needs))
     return len(described)
@@ -59,21 +47,7 @@ def assert_described_in_order(text):
 def test_the_order_has_each_repair_after_those_that_it_needs():
     assert sorted(ORDER) == sorted(REPAIRS)
     assert ORDER[: len(ADOPTED) + len(PLAN)] == (*ADOPTED, *PLAN)
-    assert list(PLAN.values()) == sorted(PLAN.values())
     assert all({*REPAIRS[name].needs} <= {*ORDER[:at]} for at, name in enumerate(ORDER))
-
-
-def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
-    """A bug's row ends in "step N", and that step of the plan must list the bug after "Closes"."""
-    steps = re.split(r"\n\n", "\n".join(plan_lines()))
-    rows = re.findall(
-        r"(?m)^(\S+) .* step (\d+)$", "\n".join(" ".join(bug_row(each)) for each in BUGS.values())
-    )
-
-    assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if step_of(each)]
-    for bug, number in rows:
-        step = "\n".join(each for each in steps if each.startswith(f"{number}. "))
-        assert bug in ", ".join(re.findall(r"Closes +(.*)", step)).split(", ")
 
 
 def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, monkeypatch):
@@ -99,14 +73,12 @@ def test_explain_and_findings_describe_the_repairs_of_a_bug_or_counterexample_in
     assert max(map(assert_described_in_order, texts)) > 2
 
 
-def test_explain_gives_a_repair_its_step_and_its_needs_in_that_order():
+def test_explain_gives_a_repair_its_change_and_its_needs_in_that_order():
     for name in REPAIRS:
         facts = dict(describe_repair(name))
 
         assert_in_order([*facts["needs"].split(", "), name])
-        assert re.findall(r"^step (\d+)", facts.get("the plan", "")) == (
-            [str(PLAN[name])] if name in PLAN else []
-        )
+        assert name not in PLAN or PLAN[name].change in facts["in Malachi"]
 
 
 def test_a_bug_report_asks_for_its_changes_in_that_order():
@@ -130,20 +102,3 @@ def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
     assert max(each.count(",") for each in lacking) > 2
     for each in lacking:
         assert_in_order(each.split(", "))
-
-
-def test_the_site_has_the_whole_plan():
-    (plan,) = (each for each in known_bugs_page().children if each.get("anchor") == "plan")
-
-    assert re.findall(NAME, plan.astext()) == list(PLAN)
-    assert all(PLAN[name] == int(at) for at, name in re.findall(NUMBERED, plan.astext()))
-
-
-def test_the_manual_gives_a_repair_no_other_number_and_shows_the_steps_in_order():
-    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "spec").rglob("*.md")]
-    text = "\n".join(each.read_text("utf-8") for each in pages)
-    headings = [PLAN[name] for _, name in re.findall(rf"(?m)^{NUMBERED} \(REP", text)]
-
-    assert {(name, int(at)) for at, name in re.findall(NUMBERED, text)} <= PLAN.items()
-    assert headings
-    assert all(first <= second for first, second in pairwise(headings))

@@ -5,17 +5,8 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
     PLAN,
     advised_changes,
-    next_step,
     step_of,
 )
-
-
-def test_the_next_step_is_the_first_with_a_bug_that_is_not_fixed():
-    first, second, *_, last = FIX_ORDER
-
-    assert next_step(()) == next_step(last.closes) == first
-    assert next_step(first.closes) == step_of(BUGS[second.closes[0]]) == second
-    assert next_step(BUGS) is None
 
 
 def test_the_order_has_each_complete_fix_once_and_each_step_closes_a_bug():

@@ -55,15 +55,7 @@ RESULTS, HARMFUL_RUNS = recorded()
 UNFIXED = planned_rules(())
 WARNED = [bug for bug in BUGS.values() if bug.warning]
 SMALLER = [bug for bug in BUGS.values() if bug.instead and not bug.not_checked]
-PASSING = {
-    frozenset(option.passing_entries): option.entry
-    for bug in BUGS.values()
-    if bug.test_has_run
-    for option in options_of(bug)
-    if option.passing_entries
-}
-"""The values of `fixed` that the reports of the bugs with a tried test say will pass."""
-each_step = pytest.mark.parametrize("step", FIX_ORDER, ids=lambda step: step.name)
+each_step = pytest.mark.parametrize("step", FIX_ORDER, ids=lambda step: step.number)
 
 
 def comparison_for(change, before=()):
@@ -192,10 +184,10 @@ def test_option_a_closes_the_cases_that_it_claims_and_has_a_warning_if_a_stored_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("entries", PASSING, ids=PASSING.get)
-def test_no_stored_run_fails_a_line_of_fixed_that_is_said_to_pass(entries):
-    """A new stored run can make that claim false, and only long tests run the whole `check`."""
-    fixed = NO_FIXES.on(PLAN_RELEASE).with_entries(sorted(entries))
+@pytest.mark.parametrize("step", FIX_ORDER[1:5], ids=lambda step: step.number)
+def test_no_stored_run_fails_a_line_of_fixed_that_a_report_gives(step):
+    """A new stored run can make such a line fail, and only long tests run the whole `check`."""
+    fixed = NO_FIXES.on(PLAN_RELEASE).with_entries(step.fixed)
     finished = (RESULTS[changes] for changes in RESULTS if changes <= fixed.covered)
     excused = {name for result in finished for name in result.harms.values()}
     trial = FixTrial(fixed)
@@ -225,11 +217,8 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
-def test_the_whole_report_gives_the_place_in_the_order(bug):
-    text, step = " ".join(facts_of(bug).values()), step_of(bug)
-
-    assert (f"as step {step.number} of" if step else "No step") in text
-    assert not re.search(r"(?i)\b(un)?safe\b", text + bug_report(bug))
+def test_no_report_calls_a_fix_safe(bug):
+    assert not re.search(r"(?i)\b(un)?safe\b", " ".join(facts_of(bug).values()) + bug_report(bug))
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):

@@ -1,4 +1,4 @@
-"""Random runs with the repairs up to a step of the plan: a few of those in `plan_steps.py`.
+"""Random runs with the repairs up to a step of the plan.
 
 The *plan* is the order in which to adopt the repairs. An *alarm* is a violation that no known bug
 excuses. In a run, "2: goes on" delivers the next message of act 2.
@@ -9,7 +9,7 @@ frontend's *journal* has its recent commands, oldest first.
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
+from malachi_model.checker.model.malachi.bugs.plan import PLAN
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
@@ -24,6 +24,7 @@ from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
 from malachi_model.reference.releases import OLDEST
 from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import ADOPTED
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.values import replace
 
@@ -86,11 +87,8 @@ def test_records_whose_removal_was_requested_cannot_expire_too_early():
 
 
 def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
-    """The only batch is lost, so the segment is sealed empty.
-
-    Step 0 of the plan is today's Malachi.
-    """
-    player, alarms = played(SWEPT_EMPTY, repairs_after(0))
+    """The only batch is lost, so the segment is sealed empty."""
+    player, alarms = played(SWEPT_EMPTY, ADOPTED)
 
     assert alarms == set()
     assert not any(player.disks.values())
