@@ -116,7 +116,7 @@ def findings(
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     modes["--here"] = is_here
-    others = (is_account, are_closed, is_whole, folder)
+    others = (is_account, are_closed, is_whole, folder, is_here and config)
     forbid_mixing(modes, has_others=any(others))
     forbid_json(modes, form)
     if is_here:

@@ -167,6 +167,9 @@ def _checklist(results: Sequence[Tested], build: Build, *, are_named: bool) -> C
                 items.append(Failed(name, tested.reason, "shown"))
             case Result.NOT_SHOWN:
                 items.append(Passed(name, 1, "bug"))
+                if _remainder_of(tested):
+                    said = "no schedule reaches what our own fix leaves"
+                    items.append(Untested(f"the rest of {name}", said, is_optional=True))
             case Result.NOT_TESTED:
                 is_optional = not (are_named or has_schedule(tested.bug))
                 items.append(Untested(name, tested.reason, is_optional=is_optional))
@@ -179,6 +182,12 @@ def _checklist(results: Sequence[Tested], build: Build, *, are_named: bool) -> C
         " close; `conform servers --fixed BUG` also tries variations.",
         next_step=f"`malachi-model findings {shown}` proposes a fix." if shown else "",
     )
+
+
+def _remainder_of(tested: Tested) -> str:
+    """Return the known way to a bug that its schedules have not tried, if they did not show it."""
+    fix = tested.bug.tried
+    return fix.risk if tested.result is Result.NOT_SHOWN and fix and fix.is_partial else ""
 
 
 def _places(bug: Bug, definitions: Sequence[Definition]) -> dict[str, Definition | None]:
@@ -209,7 +218,11 @@ def _detailed_lines(results: Sequence[Tested], definitions: Sequence[Definition]
         yield from (
             f"  Played: {it.about}" for it in stored_schedules() if it.bug == tested.bug.name
         )
-        yield from (f"  {_place_in_words(*it)}" for it in _places(tested.bug, definitions).items())
+        if remainder := _remainder_of(tested):
+            yield f"  Our own fix passes this too, and leaves a part of the bug: {remainder}"
+        yield "  The functions that its report names:"
+        places = _places(tested.bug, definitions).items()
+        yield from (f"    {_place_in_words(*it)}" for it in places)
 
 
 def _as_json(tested: Tested, definitions: Sequence[Definition]) -> dict[str, object]:

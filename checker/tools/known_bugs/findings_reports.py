@@ -188,7 +188,7 @@ def show_any_bug(
         say("\n".join(description_lines(subject)))
         return
     command = f"malachi-model findings {subject.name}"
-    here = [f"In your checkout: {command} --here"] if has_schedule(subject) else []
+    here = [f"Before and after your fix: {command} --here"] if has_schedule(subject) else []
     if not is_whole:
         say("\n".join((*summary_lines(subject), "", *(here or budget_lines(subject)))))
         say(f"Each place, option and run: {command} --all. As a report: --issue")

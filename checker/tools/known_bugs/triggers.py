@@ -164,7 +164,7 @@ def forked_tail(run: Played) -> bool:
     """A primary has restarted before it had flushed its first batch."""
     return run.whole.has_group_commit and any(
         it.end is None and it.end_at(it.replicas[0]) == it.start
-        for it in run.primaries_at("restart")
+        for it in run.primaries_at("restart", "kill")
     )
 
 
@@ -172,7 +172,9 @@ def forked_tail(run: Played) -> bool:
 def low_horizon(run: Played) -> bool:
     """A primary has restarted while one follower was behind, and the other was silent."""
     return any(
-        segment.end is None and behind in _followers_behind(segment) and run.times_of("stall", mute)
+        segment.end is None
+        and behind in _followers_behind(segment)
+        and (run.times_of("stall", mute) or run.times_of("crash", mute))
         for segment in run.primaries_at("restart")
         for behind, mute in permutations(segment.replicas[1:], 2)
     )

@@ -112,6 +112,7 @@ def test_each_stored_schedule_belongs_to_a_bug_with_a_cause_and_a_trigger():
         ("expired-rang", "did you mean expired-range"),
         ("F15", "name its bug, expired-range"),
         ("--all", "--here goes with no other option"),
+        ("--config missing.toml", "--here goes with no other option"),
     ],
 )
 def test_bad_input_gets_one_line(given, said, tmp_path, monkeypatch, capsys):
@@ -144,6 +145,19 @@ def test_without_a_name_the_bugs_without_a_schedule_are_listed_and_fail_nothing(
     results = {row["name"]: row["result"] for row in report["bugs"]}
     assert results == dict.fromkeys(OPEN_BUGS, "not tested") | {BUG.name: "not shown"}
     assert show_bugs_here([BUGS["late-move"]], logs / "none", "text", DRIVER) == Exit.UNDETERMINED
+
+
+@needs_elixir
+@pytest.mark.slow
+@pytest.mark.usefixtures("store")
+def test_a_pass_names_what_our_own_partial_fix_leaves(logs, capsys):
+    fix = BUGS["blank-primary"].tried
+
+    assert show_bugs_here([replace(BUG, tried=fix)], logs / "none", "text", DRIVER) == Exit.OK
+
+    said = capsys.readouterr().out
+    assert fix.risk in said
+    assert f"the rest of {BUG.name}" in said.partition("PASS")[2]
 
 
 @needs_elixir
