@@ -19,9 +19,9 @@ PHRASES = {
         "We reproduced {every[real nodes]} on whole",
         "found {every[read]} by reading",
     ),
+    "docs/reference/fixes.md": ("[{repairs} repairs]",),
     "docs/reference/holes.md": (
         "the {bugs} open bugs",
-        "[{repairs} repairs]",
         "make up {flaws} of",
         "open bugs, {losses} lose",
         "its control passes. | {every[real nodes]} |",

@@ -150,10 +150,11 @@ def test_without_a_name_the_bugs_without_a_schedule_are_listed_and_fail_nothing(
 @needs_elixir
 @pytest.mark.slow
 @pytest.mark.usefixtures("store")
-def test_a_pass_names_what_our_own_partial_fix_leaves(logs, capsys):
+def test_a_pass_names_what_our_own_partial_fix_leaves(logs, capsys, monkeypatch):
     fix = BUGS["blank-primary"].tried
+    monkeypatch.setitem(BUGS, BUG.name, replace(BUG, tried=fix))
 
-    assert show_bugs_here([replace(BUG, tried=fix)], logs / "none", "text", DRIVER) == Exit.OK
+    assert show_bugs_here([BUG], logs / "none", "text", DRIVER) == Exit.OK
 
     said = capsys.readouterr().out
     assert fix.risk in said
