@@ -193,6 +193,16 @@ def test_harm_that_has_gone_is_a_possible_fix(release, gone):
     assert (type(result.item), result.gone) == (Passed, gone)
 
 
+def test_a_default_budget_with_streams_is_left_out_of_the_documented_protocol():
+    configure()
+    scope = machine_scope("machine:write=1,connect=1,frontends=1", "it opens a stream")
+
+    with AdapterSearch(configured(None)) as engine:
+        item = engine.search(Budget(scope, is_default=True)).item
+
+    assert (item.is_optional, "opens a stream" in item.reason) == (True, True)
+
+
 OF_THE_BUG = ("today-a-fenced-segment-expires", "roll-an-answer-is-recorded")
 
 
