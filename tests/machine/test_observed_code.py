@@ -15,9 +15,11 @@ import pytest
 
 import malachi_model
 from malachi_model.checker.machine import tracer
+from malachi_model.checker.machine.value_keys import ValueKeys
 from malachi_model.checker.search.compiled import tree_tables
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine.state import ROOT
+from malachi_model.spec.maps import Map
 from malachi_model.spec.typed import Typed
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 
@@ -420,12 +422,17 @@ class Name(str):
         (Name, "b1", "B1"),
         (float, "0", "-0"),
         (Decimal, "1.0", "1.00"),
+        (lambda it: Map({"b1": (frozenset({it}),)}), 1, True),
+        (lambda it: Map({it: "b1"}), 1, True),
     ],
 )
 def test_two_values_are_one_only_if_all_their_fields_are(make, one, other):
     assert make(one) == make(other)
     assert Typed([make(one)]) == Typed([make(one)])
     assert Typed([make(one)]) != Typed([make(other)])
+    keys = ValueKeys()
+    keys.keep_parts_of(make(one))
+    assert keys.of(make(one)) == keys.of(make(one)) != keys.of(make(other))
 
 
 CONDITIONS = f"""{IMPORTS}
