@@ -8,6 +8,7 @@ The search has *passes*. Each begins at the initial state, and keeps the trees o
 4. After a violation or an error, a pass without reductions finds a shortest run to it.
 """
 
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from malachi_model.checker.machine.tracer import Tracer
 from malachi_model.checker.machine.variables import fields_of, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.budget import NEARLY_FULL, disk_full_text, memory_budget
+from malachi_model.checker.search.compiled.scouts import Scouts
 from malachi_model.checker.search.compiled.tree_checkpoints import TreeKeeper
 from malachi_model.checker.search.explore.handover import checkpoint_folder
 from malachi_model.checker.search.explore.options import Options
@@ -34,6 +36,8 @@ from malachi_model.spec.typed import Typed
 EXACT_STATES = 1_000_000
 INTERPRETED_STATES = 100
 """After so many stored states, it is worth compiling the loops."""
+LONELY_STATES = 20_000
+"""After so many stored states, it is worth starting the scouts."""
 BATCH = 1024
 """The most states that are expanded between two looks at the limits."""
 REDUCTIONS = {k.SYMMETRY: "symmetry", k.ABSORPTION: "absorption", k.DOMINANCE: "dominance"}
@@ -116,7 +120,8 @@ class Passes:
         self.trees.put(k.BROKEN, [0] * self.fields[k.INVARIANTS_END])
         status = 0 if self._resume() else self._begin_pass()
         while True:
-            status = status or self._finish_pass()
+            with closing(Scouts(self.trees, self.options.workers)) as scouts:
+                status = status or self._finish_pass(scouts)
             if status == k.NOT_SYMMETRIC:
                 self.refuted.add(k.SYMMETRY)
             elif status == k.NOT_ABSORBING:
@@ -159,7 +164,7 @@ class Passes:
         for reduction in REDUCTIONS:
             self.fields[reduction] = reduction in self.reductions
 
-    def _finish_pass(self) -> int:
+    def _finish_pass(self, scouts: Scouts) -> int:
         """Expand layer by layer. The status is `FULL` if it is time for more reductions."""
         fields = self.fields
         while fields[k.NEXT] <= self.stored:
@@ -179,7 +184,10 @@ class Passes:
             self.limits.report_progress(self._progress)
             self._choose_kernels()
             if self._keeper is not None and self._keeper.is_due():
+                scouts.halt()
                 self._write_checkpoint()
+            if self.stored > LONELY_STATES:
+                scouts.start()
             end = min(self._layer_end, fields[k.NEXT] + (BATCH if self.trees.is_compiled else 1))
             if status := self.trees.call("expand_states", {k.END: end}):
                 return status

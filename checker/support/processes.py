@@ -66,12 +66,18 @@ class WorkerDiedError(Exception):
 
 BREATH = 0.1
 """The interval, in seconds, between checks for an interrupt."""
+_IS_WORKER = threading.Event()
 
 
 def cores() -> int:
     """Return how many cores this process may use, within the CPU quota of its container."""
     count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
     return min([count or 1, *map(math.ceil, cpu_quotas())])
+
+
+def spare_cores() -> int:
+    """Return how many further threads would have a core. In a worker, its siblings have those."""
+    return 0 if _IS_WORKER.is_set() else cores() - 1
 
 
 def map_in_workers[Task, Answer](
@@ -229,6 +235,7 @@ def _run_fork[Task](
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         WATCHDOG.resume()
+        _IS_WORKER.set()
         for each in (sys.stdout, sys.stderr):
             if isinstance(each, TextIOWrapper):
                 each.reconfigure(line_buffering=True)  # a worker is killed, and flushes nothing

@@ -53,6 +53,13 @@ WORD, HALF = PLACE.format(8), PLACE.format(4)
 INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
     "load": ("ab", f"{WORD}%x = load i64, ptr %place\nret i64 %x"),
     "store": ("abc", f"{WORD}store i64 %c, ptr %place\nret i64 0"),
+    "load_shared": ("ab", f"{WORD}%x = load atomic i64, ptr %place acquire, align 8\nret i64 %x"),
+    "store_shared": ("abc", f"{WORD}store atomic i64 %c, ptr %place release, align 8\nret i64 0"),
+    "swap": ("abc", f"{WORD}%x = atomicrmw xchg ptr %place, i64 %c acq_rel\nret i64 %x"),
+    "call_c": (
+        "ab",
+        "%f = inttoptr i64 %a to ptr\n%x = trunc i64 %b to i32\ncall void %f(i32 %x)\nret i64 0",
+    ),
     "load_half": ("ab", f"{HALF}%x = load i32, ptr %place\n%y = zext i32 %x to i64\nret i64 %y"),
     "store_half": ("abc", f"{HALF}%x = trunc i64 %c to i32\nstore i32 %x, ptr %place\nret i64 0"),
     "copy_words": (

@@ -2,7 +2,7 @@
 
 The functions from `load` to `product` are the only primitives that the compiled search loops may
 use besides arithmetic. Each compiles to one machine instruction, except `copy_words`. They also
-work in Python, so that the loops can run without a compiler.
+work in Python, so that the loops can run without a compiler, though only in one thread.
 """
 
 import ctypes
@@ -47,6 +47,22 @@ def load(address: int, index: int) -> int:
 def store(address: int, index: int, value: int) -> None:
     """Write the 64-bit word at `index` of the array at `address`."""
     _WORDS[(address >> 3) + index - 1] = value
+
+
+load_shared, store_shared = load, store
+"""A thread that loads such a word also sees all that its writer had written before."""
+
+
+def swap(address: int, index: int, value: int) -> int:
+    """Replace a word that threads share, and return the old one, in one step."""
+    old = load(address, index)
+    store(address, index, value)
+    return old
+
+
+def call_c(function: int, argument: int) -> None:
+    """Call the C function at an address with one `int`."""
+    ctypes.CFUNCTYPE(None, ctypes.c_int)(function)(argument)
 
 
 def load_half(address: int, index: int) -> int:

@@ -22,6 +22,9 @@ There are three reductions. The loop ends with a status as soon as one of them d
 - *Absorption* calls a message *idle* once it could arrive without any effect. An idle message may
   or may not be under way. That is exact while no step looks at the network or blocks a message.
 - *Dominance* drops a state that was seen before with at least its budget. No step can see that.
+
+Several threads may run these loops, each with a context of its own: see `scout_kernels`. They look
+into the tables without a lock, so a row or a node is complete before anything points to it.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -29,15 +32,19 @@ from malachi_model.checker.search.compiled.memory import (
     fetch,
     load,
     load_half,
+    load_shared,
     product,
     shifted,
     store,
     store_half,
+    store_shared,
+    swap,
 )
 
 # The words of a hash table. Its rows are numbered from 1, and each begins with its key.
-ROWS, ROW_BYTES, COUNT, ROOM, SLOTS, MASK, KEY_WORDS, KEY = range(8)
-TABLE_WORDS = 8
+ROWS, ROW_BYTES, ROOM, SLOTS, MASK, KEY_WORDS, OLD_SLOTS = range(7)
+LOCK, COUNT, TABLE_WORDS = range(16, 19)
+"""These change often, so they are in another line of the processor's cache."""
 
 # The words of the context. The first four are the addresses of the tables.
 VECTORS, CELLS, EDGES, VISITS = range(4)
@@ -58,7 +65,13 @@ EDITS = 51
 """The address of a cache of `edited`. An entry has two words."""
 UNSEEN = 52
 """Whether a step is only being tried. If not, `perform` marks the leaf at which its walk ends."""
-CONTEXT_WORDS = 53
+KEY = 53
+"""Has a key of one word while that is looked up."""
+TEAM, REPORTED = range(54, 56)
+"""The address of what the threads share, if there are scouts, and how many reports were used."""
+FOUND, FOUND_END = range(56, 58)
+"""The room in which a scout lists successors. The leader has none."""
+CONTEXT_WORDS = 58
 EDIT_BITS = 15
 
 # The status with which a loop ends early.
@@ -98,12 +111,13 @@ NOTE_WORDS, TRIED, TRIED_COUNT = 4, 1, 7
 HAS_NO_EFFECT = 1 << 31
 """Marks such a message."""
 
-# The words of a waiting successor. Its register follows them.
-ITS_BUDGET, ITS_HASH, ITS_IDLE, ITS_KEY, ITS_IMAGES, ITS_WORDS = range(6)
-MOST_WAITING = 16
-
 # The halves of a stored state. Its budget is the third word.
 AT_VECTOR, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
+STORED_WORDS = 3
+
+# A waiting successor begins like a stored state. These words and its register follow.
+ITS_HASH, ITS_IMAGES, ITS_WORDS = range(STORED_WORDS, STORED_WORDS + 3)
+MOST_WAITING = 16
 
 LOW = 0xFFFF_FFFF
 GOLDEN = 0x1E37_79B9_7F4A_7C15
@@ -143,33 +157,56 @@ def hash_of(key: int, words: int) -> int:
     return shifted(product(hashed, GOLDEN), 32)
 
 
-def add_row(context: int, table: int, slot: int, hashed: int) -> int:
-    """Put a new row into an empty slot, and return its number; 0 if the table is full."""
+def lock(table: int) -> None:
+    """Wait until no other thread changes a table."""
+    is_taken = 1
+    while is_taken:
+        is_taken = load_shared(table, LOCK) or swap(table, LOCK, 1)
+
+
+def unlock(table: int) -> None:
+    """Let the other threads change a table again."""
+    store_shared(table, LOCK, 0)
+
+
+def add_row(context: int, table: int, content: int, words: int, hashed: int) -> int:
+    """Add a row that begins with some words, and return its number; 0 if the table is full."""
     number = load(table, COUNT) + 1
     if number >= load(table, ROOM):
         stop(context, FULL)
     # After a stop, the key may consist of ids that do not exist.
     if load(context, STATUS):
         return 0
+    copy_words(row_of(table, number), content, words)
     store(table, COUNT, number)
-    store_half(load(table, SLOTS), 2 * slot, number)
-    store_half(load(table, SLOTS), 2 * slot + 1, hashed)
+    put_slot(table, number, hashed)
+    return number
+
+
+def find_row(table: int, key: int, words: int, hashed: int) -> int:
+    """Return the number of the row with a key, or 0. A slot has a row's hash and its number."""
+    slots, mask = load(table, SLOTS), load(table, MASK)
+    slot = hashed & mask
+    entry = load_shared(slots, slot)
+    while entry:
+        if entry >> 32 & LOW == hashed and is_same(row_of(table, entry & LOW), key, words):
+            break
+        slot = (slot + 1) & mask
+        entry = load_shared(slots, slot)
+    return entry & LOW
+
+
+def add_key(context: int, table: int, key: int, words: int, hashed: int) -> int:
+    """Return the number of a key that was missing. Another thread may have added it since."""
+    lock(table)
+    number = find_row(table, key, words, hashed) or add_row(context, table, key, words, hashed)
+    unlock(table)
     return number
 
 
 def intern_hashed(context: int, table: int, key: int, words: int, hashed: int) -> int:
     """Do what `intern` does, given the key's hash."""
-    slots, mask = load(table, SLOTS), load(table, MASK)
-    slot = hashed & mask
-    while load_half(slots, 2 * slot):
-        number = load_half(slots, 2 * slot)
-        if load_half(slots, 2 * slot + 1) == hashed and is_same(row_of(table, number), key, words):
-            return number
-        slot = (slot + 1) & mask
-    number = add_row(context, table, slot, hashed)
-    if number:
-        copy_words(row_of(table, number), key, words)
-    return number
+    return find_row(table, key, words, hashed) or add_key(context, table, key, words, hashed)
 
 
 def intern(context: int, table: int, key: int, words: int) -> int:
@@ -200,8 +237,8 @@ def fetch_row(table: int, number: int, words: int) -> None:
 
 def intern_pair(context: int, table: int, first: int, second: int) -> int:
     """Return the number of the row whose key is two ids."""
-    store(table, KEY, second << 32 | first)
-    return intern(context, table, table + 8 * KEY, 1)
+    store(context, KEY, second << 32 | first)
+    return intern(context, table, context + 8 * KEY, 1)
 
 
 def put_slot(table: int, number: int, hashed: int) -> None:
@@ -210,8 +247,7 @@ def put_slot(table: int, number: int, hashed: int) -> None:
     slot = hashed & mask
     while load(slots, slot):
         slot = (slot + 1) & mask
-    store_half(slots, 2 * slot, number)
-    store_half(slots, 2 * slot + 1, hashed)
+    store_shared(slots, slot, hashed << 32 | number)
 
 
 def reindex(table: int) -> None:
@@ -221,8 +257,8 @@ def reindex(table: int) -> None:
 
 
 def spread(table: int) -> None:
-    """Fill a table's empty slots from half as many, whose address is in `KEY`."""
-    old = load(table, KEY)
+    """Fill a table's empty slots from half as many, whose address is in `OLD_SLOTS`."""
+    old = load(table, OLD_SLOTS)
     for slot in range((load(table, MASK) + 1) >> 1):
         if load(old, slot):
             put_slot(table, load_half(old, 2 * slot), load_half(old, 2 * slot + 1))
@@ -298,6 +334,13 @@ def includes(context: int, mail: int, part: int) -> int:
     return part == 0 or mail == part  # noqa: PLR1714 - a kernel has no sets
 
 
+def mail_order(context: int, mail: int, other: int) -> int:
+    """Compare two mails by their messages; 0 if they are the same."""
+    while mail != other and head_of(context, mail) == head_of(context, other):
+        mail, other = tail_of(context, mail), tail_of(context, other)
+    return head_of(context, mail) - head_of(context, other)
+
+
 # Decision trees. `EDGES` has no rows: a slot has a node, and the word before that node is its key.
 
 
@@ -306,25 +349,26 @@ def copy_state(context: int, target: int, source: int) -> None:
     copy_words(target + 8, source + 8, load(context, VECTOR_WORDS) + 1)
 
 
-def branch_of(context: int, node: int, found: int) -> int:
-    """Return the address of the slot that has a tree's next node, after it has found a value."""
+def branch_hash(key: int) -> int:
+    """Return the hash of a node together with the value that it has found."""
+    return shifted(product(key, GOLDEN), 32)
+
+
+def next_node(context: int, node: int, end: int, found: int) -> int:
+    """Return a tree's next node, or 0. Most nodes have one branch, which is at their `end`."""
+    entry = load_shared(end, 0)
+    if entry >> 32 == found or entry == 0:
+        return entry & LOW
     edges, code, key = load(context, EDGES), load(context, CODE), found << 32 | node
-    store(edges, KEY, key)
-    slots, mask, hashed = load(edges, SLOTS), load(edges, MASK), hash_of(edges + 8 * KEY, 1)
+    slots, mask, hashed = load(edges, SLOTS), load(edges, MASK), branch_hash(key)
     slot = hashed & mask
-    while load_half(slots, 2 * slot):
-        is_likely = load_half(slots, 2 * slot + 1) == hashed
-        if is_likely and load(code, load_half(slots, 2 * slot) - 1) == key:
+    entry = load_shared(slots, slot)
+    while entry:
+        if entry >> 32 & LOW == hashed and load(code, (entry & LOW) - 1) == key:
             break
         slot = (slot + 1) & mask
-    return slots + 8 * slot
-
-
-def next_node(context: int, node: int, last: int, found: int) -> int:
-    """Return a tree's next node, or 0. `last` has the branch that this node took the last time."""
-    if load_half(last, 0) != found or load_half(last, 1) == 0:
-        store(last, 0, load_half(branch_of(context, node, found), 0) << 32 | found)
-    return load_half(last, 1)
+        entry = load_shared(slots, slot)
+    return entry & LOW
 
 
 def perform(context: int, step: int, source: int, frame: int) -> int:
@@ -337,13 +381,15 @@ def perform(context: int, step: int, source: int, frame: int) -> int:
     size, code = load(context, REGISTER_BYTES), load(context, CODE)
     copy_words(frame, source, size >> 3)
     top = frame + size
-    node = at = load(load(context, ROOTS), step)
+    node = at = load_shared(load(context, ROOTS), step)
     while node:
         instruction = load(code, at)
         operation = instruction & 0xFF
         at += 1
         if operation == RETURN:
             if load(code, at) | load(context, UNSEEN) == 0:
+                if load(context, FOUND):
+                    break  # the leader may stop before it gets here
                 store(code, at, 1)
             if instruction >> 8 & 0xFF:
                 copy_state(context, frame, frame + (instruction >> 8 & 0xFF) * size)
@@ -459,7 +505,7 @@ def execute_instruction(context: int) -> None:
 
 
 def add_node(context: int, trace: int, words: int) -> int:
-    """Return a new node. Its key precedes its instructions. Its last branch or mark follows."""
+    """Return a new node. Its key precedes its instructions. Its first branch or mark follows."""
     node = load(context, CODE_END) + 1
     copy_words(load(context, CODE) + 8 * node, trace, words)
     store(context, CODE_END, node + words + 1)
@@ -474,18 +520,21 @@ def node_words(trace: int) -> int:
     return words
 
 
-def grown_node(context: int, node: int, found: int, trace: int) -> int:
-    """Return a tree's next node. If there is none, make one from the rest of a trace."""
-    edges, child = load(context, EDGES), load_half(branch_of(context, node, found), 0)
+def grown_node(context: int, node: int, end: int, trace: int) -> int:
+    """Return the node at which a trace goes on. If there is none, make one from that trace."""
+    edges, found = load(context, EDGES), load(trace, -1)
+    child = next_node(context, node, end, found)
     if child:
         return child
     if load(edges, COUNT) + 1 >= load(edges, ROOM):
         return stop(context, FULL)
     child = add_node(context, trace, node_words(trace))
-    key = load(context, CODE) + 8 * (child - 1)
-    store(key, 0, found << 32 | node)
-    put_slot(edges, child, hash_of(key, 1))
-    store(edges, COUNT, load(edges, COUNT) + 1)
+    if load(end, 0) == 0:
+        store_shared(end, 0, found << 32 | child)
+    else:
+        store(load(context, CODE), child - 1, found << 32 | node)
+        put_slot(edges, child, branch_hash(found << 32 | node))
+        store(edges, COUNT, load(edges, COUNT) + 1)
     return child
 
 
@@ -494,7 +543,7 @@ def add_trace(context: int) -> None:
     trace, code = load(context, TRACE), load(context, CODE)
     roots, step = load(context, ROOTS), load(context, STEP)
     if load(roots, step) == 0:
-        store(roots, step, add_node(context, trace, node_words(trace)))
+        store_shared(roots, step, add_node(context, trace, node_words(trace)))
     node = load(roots, step)
     while load(context, STATUS) == 0:
         words = node_words(trace)
@@ -505,7 +554,7 @@ def add_trace(context: int) -> None:
             store(context, RESULT, node + words)
             return
         trace += 8 * (words + 1)
-        node = grown_node(context, node, load(trace, -1), trace)
+        node = grown_node(context, node, code + 8 * (node + words), trace)
 
 
 # Vectors. After its variables, a row has what is known of them.
@@ -544,8 +593,8 @@ def mirrored_mail(context: int, mail: int) -> int:
         rest = mirrored_mail(context, tail_of(context, mail))
         image = with_message(context, rest, mirrored_move(head_of(context, mail)))
         if load(context, STATUS) == 0:
-            store(cell, 1, image)
-    return load(cell, 1)
+            store_shared(cell, 1, image)
+    return load_shared(cell, 1)
 
 
 def mirrored_variable(context: int, state: int, at: int) -> int:
@@ -701,10 +750,12 @@ def absorb(context: int, state: int, vector: int) -> None:
     while mail and load(context, STATUS) == 0:
         message = head_of(context, mail)
         place = TRIED + (shifted(product(message, GOLDEN), 32) * TRIED_COUNT >> 32)
-        if load_half(notes, place) & ~HAS_NO_EFFECT != message:
+        tried = load_half(notes, place)  # once, since another thread may replace it
+        if tried & ~HAS_NO_EFFECT != message:
             mark = HAS_NO_EFFECT if is_absorbed(context, message, state) else 0
-            store_half(notes, place, 0 if load(context, STATUS) else message | mark)
-        if load_half(notes, place) & HAS_NO_EFFECT:
+            tried = 0 if load(context, STATUS) else message | mark
+            store_half(notes, place, tried)
+        if tried & HAS_NO_EFFECT:
             idle = edited(context, load_half(state, IDLE), message, 0)
             put_mail(state, edited(context, load_half(state, MAIL), message, message), idle)
         mail = tail_of(context, mail)
@@ -733,7 +784,7 @@ def visit_later(context: int, state: int, budget: int) -> None:
     hashed = hash_of(chosen + VECTOR_START, load(context, VECTOR_WORDS))
     fetch_slot(load(context, VECTORS), hashed)
     store(waiting, ITS_HASH, hashed)
-    store(waiting, ITS_BUDGET, budget)
+    store(waiting, BUDGET, budget)
     store(context, WAITING_COUNT, load(context, WAITING_COUNT) + 1)
     if load(context, WAITING_COUNT) == MOST_WAITING:
         visit_waiting(context)
@@ -754,7 +805,7 @@ def visit_waiting(context: int) -> None:
     for place in range(count):
         find_key(context, waiting_at(context, place))
     for place in range(count):
-        fetch_rows(load(context, VISITS), load(waiting_at(context, place), ITS_HASH), BUDGET + 1)
+        fetch_rows(load(context, VISITS), load(waiting_at(context, place), ITS_HASH), STORED_WORDS)
     for place in range(count):
         if load(context, STATUS) == 0:
             visit(context, waiting_at(context, place))
@@ -772,40 +823,53 @@ def find_key(context: int, waiting: int) -> None:
     store(waiting, ITS_IMAGES, images_of(context, state))
     if load(context, SYMMETRY) and asymmetry(context, state) == 0:
         image, idle_image = mirrored_mail(context, mail), mirrored_mail(context, idle)
-        if image < mail or (image == mail and idle_image < idle):
+        if (mail_order(context, image, mail) or mail_order(context, idle_image, idle)) < 0:
             mail, idle = image, idle_image
-    store(waiting, ITS_KEY, mail << 32 | vector)
-    store(waiting, ITS_IDLE, idle)
-    store(waiting, ITS_HASH, hash_of(waiting + 8 * ITS_KEY, 1))
+    store(waiting, 0, mail << 32 | vector)
+    store(waiting, 1, load(context, NEXT) << 32 | idle)
+    store(waiting, ITS_HASH, hash_of(waiting, 1))
     fetch_slot(load(context, VISITS), load(waiting, ITS_HASH))
 
 
 def visit(context: int, waiting: int) -> None:
     """Store a waiting state and check its invariants, unless it is known."""
-    key, states = load(waiting, ITS_KEY), load(waiting, ITS_IMAGES)
-    idle, budget = load(waiting, ITS_IDLE), load(waiting, ITS_BUDGET)
+    key, states = load(waiting, 0), load(waiting, ITS_IMAGES)
+    idle, budget = load_half(waiting, AT_IDLE), load(waiting, BUDGET)
     visits, frame = load(context, VISITS), load(context, STACK) + 2 * load(context, REGISTER_BYTES)
     slots, mask, hashed = load(visits, SLOTS), load(visits, MASK), load(waiting, ITS_HASH)
     slot = hashed & mask
-    while load_half(slots, 2 * slot):
-        row = row_of(visits, load_half(slots, 2 * slot))
-        if load_half(slots, 2 * slot + 1) == hashed and load(row, 0) == key:
+    entry = load_shared(slots, slot)
+    while entry:
+        row = row_of(visits, entry & LOW)
+        if entry >> 32 & LOW == hashed and load(row, 0) == key:
             if covers(context, row, idle, budget):
                 return
             if load(row, BUDGET) == budget:
                 states = 0  # the two differ only in idle messages, and so overlap
         slot = (slot + 1) & mask
+        entry = load_shared(slots, slot)
     is_kept = is_safe(context, key & LOW, key >> 32, frame)
-    number = add_row(context, visits, slot, hashed)
+    if load(context, FOUND):
+        store(context, STATUS, 0)  # the leader asks `is_safe` too, which at best has left a note
+        leave_to_leader(context, waiting)
+        return
+    number = add_row(context, visits, waiting, STORED_WORDS, hashed)
     if number:
-        store(row_of(visits, number), 0, key)
-        store(row_of(visits, number), 1, load(context, NEXT) << 32 | idle)
-        store(row_of(visits, number), BUDGET, budget)
         count_states(context, states, budget)
         # Of two equally short runs, one that needs no test of recovery is easier to read.
         if is_kept == 0 and (load(context, CULPRIT) == 0 or load(context, FAILS_AT_REST) != 0):
             store(context, CULPRIT, number)
             store(context, FAILS_AT_REST, 0)
+
+
+def leave_to_leader(context: int, waiting: int) -> None:
+    """Add a waiting state to those that a scout has found."""
+    found = load(context, FOUND)
+    if found == load(context, FOUND_END):
+        stop(context, FULL)
+    else:
+        copy_words(found, waiting, ITS_WORDS)
+        store(context, FOUND, found + 8 * ITS_WORDS)
 
 
 def count_states(context: int, states: int, budget: int) -> None:
@@ -956,29 +1020,9 @@ def visit_first(context: int) -> None:
     visit_waiting(context)
 
 
-def fetch_state(context: int, number: int) -> None:
-    """Let the processor load the parts of a stored state, if there is one of this number."""
-    row, cells = row_of(load(context, VISITS), number), load(context, CELLS)
-    if number <= load(load(context, VISITS), COUNT):
-        words = load(context, VECTOR_WORDS)
-        fetch_row(load(context, VECTORS), load_half(row, AT_VECTOR), words)
-        fetch(row_of(cells, load_half(row, AT_MAIL)), 0)
-        fetch(row_of(cells, load_half(row, AT_IDLE)), 0)
-
-
-def expand_states(context: int) -> None:
-    """Expand the stored states from `NEXT` up to `END`."""
-    while load(context, NEXT) < load(context, END):
-        fetch_state(context, load(context, NEXT) + 2)
-        expand(context, row_of(load(context, VISITS), load(context, NEXT)))
-        if load(context, STATUS):
-            return
-        store(context, NEXT, load(context, NEXT) + 1)
-
-
 CALLED = (
-    *(reindex, spread, execute_instruction, add_trace, visit_first, expand_states),
+    *(reindex, spread, execute_instruction, add_trace, visit_first),
     *(with_message, without_messages, mirrored_mail, mirror, perform, run, call),
-    *(is_safe, recovers, visit_waiting, follow),
+    *(is_safe, recovers, visit_waiting, follow, add_key),
 )
 """The functions that Python calls, and then those that are recursive or too large to inline."""

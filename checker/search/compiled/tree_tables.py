@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.search.cache import has_machine_code
-from malachi_model.checker.search.compiled import graph_kernels
+from malachi_model.checker.search.compiled import graph_kernels, scout_kernels
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.memory import HALF, WORD, Block
 from malachi_model.checker.search.report import llvmlite_error
@@ -21,11 +21,12 @@ from malachi_model.checker.search.report import llvmlite_error
 FIRST_SLOTS = 1 << 12
 FULLEST = 0.6
 """The share of a table's slots that may be in use."""
-FORMAT = 1
+FORMAT = 2
 """Raise it if the rows of a table change their meaning. An older checkpoint is then refused."""
 STEP_REGISTERS = 0xFF
 """The most registers that one step may use."""
 STACK_REGISTERS = 8 * STEP_REGISTERS
+_INTERPRETED: dict[str, Any] = {**vars(scout_kernels), **vars(graph_kernels)}
 
 Learn = Callable[[int, list[int], int], None]
 """Adds a trace to a step's tree. It gets the step, the halves of a register, and a free frame."""
@@ -72,7 +73,7 @@ class Table:
     def grow(self, spread: Callable[[int], None]) -> None:
         """Double the slots, without reading the rows."""
         old = self.slots
-        self.header.view[k.KEY] = old.address
+        self.header.view[k.OLD_SLOTS] = old.address
         self.resize(2 * old.words, spread)
 
     def restore(self, rows: bytes, count: int, reindex: Callable[[int], None]) -> None:
@@ -83,6 +84,38 @@ class Table:
         self.resize(max(FIRST_SLOTS, 1 << int(count / FULLEST + 2).bit_length()), reindex)
 
 
+class Workspace:
+    """The memory that a thread has for itself: its context, its registers and its caches."""
+
+    def __init__(self, register_bytes: int) -> None:
+        self._context = Block(k.CONTEXT_WORDS)
+        self.address, self.fields = self._context.address, self._context.view
+        self.stack = Block(STACK_REGISTERS * register_bytes // WORD)
+        self._waiting = Block(k.MOST_WAITING * (k.ITS_WORDS + register_bytes // WORD))
+        self._edits = Block(2 << k.EDIT_BITS)
+        self._broken = Block(1)
+        self._own = {
+            k.MISSED_STATE: self.stack.address,  # the first register takes the state of a miss
+            k.STACK: self.stack.address + register_bytes,
+            k.STACK_END: self.stack.address
+            + (STACK_REGISTERS - 2 * STEP_REGISTERS) * register_bytes,
+            k.WAITING: self._waiting.address,
+            k.EDITS: self._edits.address,
+        }
+        self._point_to_own()
+
+    def _point_to_own(self) -> None:
+        for field, address in self._own.items():
+            self.fields[field] = address
+
+    def copy_context(self, fields: memoryview) -> None:
+        """Use the tables and settings of another thread, but note no violation there."""
+        self.fields[:] = fields
+        self._point_to_own()
+        self._broken.ensure_size(fields[k.INVARIANTS_END])
+        self.fields[k.BROKEN] = self._broken.address
+
+
 class Trees:
     """The decision trees of a model, with the vectors and states that a search has found."""
 
@@ -91,31 +124,23 @@ class Trees:
         self.kernels: Any = k
         """The loops: as Python at first, since compiling them takes a second."""
         self._learn, self._folder = learn, folder
-        self._context = Block(k.CONTEXT_WORDS)
-        self.fields = self._context.view
+        self.before_moving: Callable[[], None] | None = None
+        """Halts the other threads, which must not see a table or an array move."""
         self._arrays: dict[int, Block] = {}
         vector_words = (variables + 1) // 2
         self.register_bytes = k.VECTOR_START + vector_words * WORD
-        self._stack = Block(STACK_REGISTERS * self.register_bytes // WORD)
-        self.halves = self._stack.view.cast("B").cast("I")
+        self.workspace = Workspace(self.register_bytes)
+        self.fields = self.workspace.fields
+        self.halves = self.workspace.stack.view.cast("B").cast("I")
         """All registers. A *frame* is the index of one's first half."""
         self.register_halves = self.register_bytes // HALF
-        # The first register takes the state of a step that has missed.
-        self.fields[k.MISSED_STATE] = self._stack.address
-        self.fields[k.STACK] = self.address_of(self.register_halves)
-        last_frame = (STACK_REGISTERS - 2 * STEP_REGISTERS) * self.register_halves
-        self.fields[k.STACK_END] = self.address_of(last_frame)
-        self.fields[k.REGISTER_BYTES], self.fields[k.VECTOR_WORDS] = (
-            self.register_bytes,
-            vector_words,
-        )
+        self.fields[k.REGISTER_BYTES] = self.register_bytes
+        self.fields[k.VECTOR_WORDS] = vector_words
         self.fields[k.VARIABLES], self.fields[k.CODE_END] = variables, 1
         self.tables: dict[int, Table] = {}
         self.add_table(k.VECTORS, Table(vector_words, vector_words + k.NOTE_WORDS, folder))
         self.add_table(k.CELLS, Table(1, 2, folder))
         self.add_table(k.EDGES, Table(1, 0))
-        self.words_at(k.WAITING, k.MOST_WAITING * (k.ITS_WORDS + self.register_bytes // WORD))
-        self.words_at(k.EDITS, 2 << k.EDIT_BITS)
         self.passes = 0
         self.forget_states()
         self.misses: array[int] | None = None
@@ -153,6 +178,7 @@ class Trees:
         """Return the array whose address a field of the context has, with room for some words."""
         block = self._arrays.get(field)
         if block is None or block.words < words:
+            self._halt_others()
             block = self._arrays.setdefault(field, block or Block(FIRST_SLOTS))
             block.ensure_size(words)
             self.fields[field] = block.address
@@ -164,7 +190,7 @@ class Trees:
 
     def address_of(self, frame: int) -> int:
         """Return the address of a frame."""
-        return self._stack.address + frame * HALF
+        return self.workspace.stack.address + frame * HALF
 
     def register(self, frame: int) -> list[int]:
         """Return the halves of a register."""
@@ -183,12 +209,12 @@ class Trees:
         search's first register survives that.
         """
         fields = self.fields
-        loop = getattr(self.kernels, kernel, None) or getattr(graph_kernels, kernel)
+        loop = getattr(self.kernels, kernel, None) or _INTERPRETED[kernel]
         while True:
             for field, value in arguments.items():
                 fields[field] = value
             fields[k.STATUS] = 0
-            loop(self._context.address)
+            loop(self.workspace.address)
             status = fields[k.STATUS]
             if status == k.MISSED:
                 self._trace_step(fields[k.MISSED_STEP], self.register(0), free)
@@ -235,7 +261,12 @@ class Trees:
         """Return whether a loop has got to a leaf, other than within `TRY`."""
         return bool(self._arrays[k.CODE].view[leaf])
 
+    def _halt_others(self) -> None:
+        if self.before_moving is not None:
+            self.before_moving()
+
     def _make_room(self) -> None:
+        self._halt_others()
         for table in self.tables.values():
             if table.count + 1 >= table.header.view[k.ROOM]:
                 table.grow(self.kernels.spread)
