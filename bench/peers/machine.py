@@ -37,7 +37,7 @@ BUDGETS = (
     "machine:produce=1,fail_over=1,expire=1",
 )
 """What is compared by default. Three hold, one loses a record, and one fails at rest."""
-RULES_HASH = "59e699667b0f"
+RULES_HASH = "6c5e90b97fd1"
 """That of the rules with which Machine.tla was last compared."""
 RULES = (
     *("calling", "commanding", "controlplane", "coordinating", "frontend", "healing", "placing"),

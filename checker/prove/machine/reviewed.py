@@ -34,7 +34,7 @@ REVIEWED = {
     "store.byte_size": "779bac77",
     "today.open_stream": "1a02de12",
     "machine.actions.note_order": "bb378fc8",
-    "machine.actions.tell_producer": "40c027c3",
+    "machine.actions.tell_producer": "168213d6",
     "machine.actions.expire": "85cb08b8",
     "machine.actions.consume": "8d2c7ffd",
     "machine.actions.read_page": "0e019223",
