@@ -391,7 +391,7 @@ def test_a_failed_plan_may_undo_the_small_fix_of_the_counter(conform, protocol):
     rules = {"produce": local_fixes.open_at_sealed_end, "produce_plan": plan}
     fixes = (LocalFix("counter-off-edge", rules, is_demanded=True),)
     frontend = AdapterSpec(protocol=protocol).reference_with((), fixes)
-    only = ["walk-selected-9", "walk-selected-1[0-3]"]
+    only = ["walk-selected-9", "walk-selected-1[0-4]"]
 
     code, _ = conform(frontend, only=only, fixed=["counter-off-edge:A"], protocol=protocol)
     assert code == Exit.OK
