@@ -188,7 +188,7 @@ def test_the_machine_shows_most_known_bugs():
         "late-release",
         "damaged-head",
         *("unheard-ring", "boot-ring", "reshard-crash"),
-        *("unheard-split", "unprobed-range", "scrubbed-copy", "dropped-replica"),
+        *("unheard-split", "unprobed-range", "scrubbed-copy", "dropped-replica", "failed-spare"),
     }
 
     assert {*BUGS} - {*SHOWN} == {"stale-head", "refused-cursor", "expired-fence", *outside}

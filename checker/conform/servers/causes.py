@@ -93,8 +93,12 @@ def forgotten_fence(seen: Evidence) -> bool:
 
 @cause
 def stale_head(seen: Evidence) -> bool:
-    """A node has missed a seal and the expiry, and still sends clients to that segment."""
+    """A node has missed a seal and the expiry, and still uses that segment."""
     violation = seen.violation
+    if (violation.invariant, violation.error) == ("split_succeeds", "fence_failed"):
+        refusals = [it for it in seen.commands() if it.refusal == "no_such_segment"]
+        sealers = {it.sender for it in refusals if it.name == "seal_segment"}
+        return violation.node in sealers & {node for node, _ in seen.missed_removals()}
     if violation.invariant not in {*HIDDEN, UNWRITABLE}:
         return False
     for node, segment in seen.missed_removals():
@@ -276,6 +280,22 @@ def first_source(seen: Evidence) -> bool:
 
 
 @cause
+def failed_spare(seen: Evidence) -> bool:
+    """A former replica has a copy that has failed, and healing has not got past that node."""
+    segment = seen.violation.segment
+    if seen.violation.invariant != HEALING_RESTORES_COPIES or segment is None:
+        return False
+    looks = seen.violation.looks
+    live = [node for node in segment.replicas if node in looks]
+    spares = looks.keys() - {*segment.replicas}
+    return (
+        0 < len(live) < seen.history.replicas
+        and all(segment.end_at(node) >= (segment.end or 0) for node in live)
+        and any(segment.id in looks[node].failed for node in spares)
+    )
+
+
+@cause
 def scrubbed_copy(seen: Evidence) -> bool:
     """A scrub has asked for a source, and its node no longer has a record of its short copy."""
     violation, place = seen.violation, seen.place
@@ -445,8 +465,14 @@ def unread_vnode(seen: Evidence) -> bool:
 
 @cause
 def unheard_split(seen: Evidence) -> bool:
-    """The topic is still fenced for a move, of which no other node had heard in time."""
+    """No other node had heard of a move in time, so the topic is still fenced, or not found."""
     commands = seen.commands()
+    if _is_denied(seen) and seen.has_moved_its_topic:
+        # Another node's write of the ring ends this, as soon as gossip has spread it.
+        settled_at = seen.violation.time - RECOVERY_MS
+        writes = [it for it in commands if it.name == "advance" and not it.refusal]
+        writer = [it.sender for it in writes if it.time < settled_at][-1:]
+        return any(fence.sender in writer for fence in seen.unheard_splits())
     steps = [it for it in commands if it.name.endswith("_migration") or it.name == "extract_topic"]
     return (
         seen.violation.invariant in BLOCKED
@@ -513,12 +539,13 @@ def stale_replay(seen: Evidence) -> bool:
 
 @cause
 def damaged_head(seen: Evidence) -> bool:
-    """A primary answers an empty page at a damaged record of its active segment."""
+    """A primary answers an empty page at a damaged record of a segment that it takes for active."""
     page, place = seen.page, seen.place
     if seen.violation.invariant not in HIDDEN or page is None or page.error or place is None:
         return False
-    is_damaged = any(move[:2] == ("damage-active", page.node) for _, move in seen.history.moves)
-    return is_damaged and any(
-        segment.end is None and segment.covers(place) and segment.end_at(page.node) <= place.offset
+    damages = {("damage", page.node), ("damage-active", page.node)}
+    active = {it.id for it in page.view if it.end is None and it.covers(place)}
+    return any(move[:2] in damages for _, move in seen.history.moves) and any(
+        segment.id in active and segment.end_at(page.node) <= place.offset
         for segment in seen.violation.audit
     )

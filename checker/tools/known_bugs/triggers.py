@@ -239,6 +239,18 @@ def first_source(run: Played) -> bool:
 
 
 @trigger
+def failed_spare(run: Played) -> bool:
+    """Healing has taken a node off a set, and that node's copy was damaged."""
+    return any(
+        run.times_of("damage", node)
+        for command in run.history.commands
+        for after in command.changed
+        if command.about
+        for node in {*command.about.replicas} - {*after.replicas}
+    )
+
+
+@trigger
 def scrubbed_copy(run: Played) -> bool:
     """A node has restarted while a follower's copy was short, and no other follower's was whole."""
     return any(

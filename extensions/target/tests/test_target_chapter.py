@@ -156,6 +156,7 @@ def test_each_known_bug_of_malachi_is_closed_by_a_difference():
     closed = {name for row in table("in Malachi") for name in names(row[2])}
     outside = {"late-release", "lasting-partition", "unheard-ring", "boot-ring", "reshard-crash"}
     outside |= {"unheard-split", "unprobed-range", "scrubbed-copy", "dropped-replica"}
+    outside |= {"failed-spare"}
 
     assert (
         set(BUGS) - outside

@@ -139,7 +139,34 @@ SCRUB = message("verify_segment", "n2", "n1")
 MOVED, RING, REST = command("extract_topic"), command("advance"), {"kind": "rest"}
 BOOT, READY = ({"kind": kind, "node": "n2"} for kind in ("boot", "ready"))
 CONFLICT = replace(RING, refusal="conflict")
+NO_SEGMENT = replace(command("seal_segment", "n2"), refusal="no_such_segment")
+UNSPLIT = violation("split_succeeds", node="n2", error="fence_failed")
+MISSED = [opening(segment()), seal(SEALED), removal(SEALED)]
+LONG_FORGOTTEN = replace(FORGOTTEN, time=9_999)
+SHORT_AT_N1 = replace(hidden(2), audit=(segment(1, 2, 2, length=2),))
+
+
+def without_n3(*ends, failed):
+    short = replace(segment(*ends, length=2), replicas=("n1", "n2"))
+    looks = ALL_ALIVE | {"n3": Look(NODES, (), failed)}
+    return violation("healing_restores_copies", segment=short, looks=looks)
+
+
 CASES = {
+    "failed-spare": (without_n3(2, 2, failed=((0, 0),)), [], ["failed-spare"]),
+    "the spare has not failed": (without_n3(2, 2, failed=((0, 1),)), [], []),
+    "a replica is short too": (without_n3(2, 1, failed=((0, 0),)), [], []),
+    "a stale head blocks a split": (UNSPLIT, [*MISSED, NO_SEGMENT], ["stale-head"]),
+    "the split has sealed nothing": (UNSPLIT, MISSED, []),
+    "damage before the seal is known": (SHORT_AT_N1, ["damage n1 2"], ["damaged-head"]),
+    "damage at another node": (SHORT_AT_N1, ["damage n2 2"], []),
+    "an unheard move": (LONG_FORGOTTEN, [RING, FENCE, MOVED, REST], ["unheard-split"]),
+    "a heard move": (LONG_FORGOTTEN, [RING, FENCE, PING, MOVED, REST], []),
+    "an unheard move, and a new ring": (
+        LONG_FORGOTTEN,
+        [RING, FENCE, MOVED, REST, command("advance", "n3")],
+        [],
+    ),
     "low-horizon": (hidden(1), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], ["low-horizon"]),
     "no restart": (hidden(1), [segment(2, 2, 1), "restart n2", segment(2, 2, 1)], []),
     "no follower behind": (hidden(1), [segment(2, 2, 2), "restart n1", segment(2, 2, 2)], []),

@@ -338,6 +338,13 @@ defmodule Findings.Rig do
   def held(rig, name, segment),
     do: ReplicationServer.durable_end(server(rig, name, :store), segment.id, segment.start_offset)
 
+  @doc "Changes a byte of a record in a copy's directory."
+  def damage(directory, value) do
+    [path] = for path <- Path.wildcard("#{directory}/*"), File.read!(path) =~ value, do: path
+    {at, _} = :binary.match(File.read!(path), value)
+    File.open!(path, [:read, :write], &:file.pwrite(&1, at, "?"))
+  end
+
   @doc "Gets one record onto the primary alone: the followers' servers crash with its push in their mailboxes."
   def strand(rig, stream, followers, value) do
     for name <- followers, do: pause(rig, name, :store)

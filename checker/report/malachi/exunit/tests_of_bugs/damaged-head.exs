@@ -9,9 +9,3 @@ finding "a consumer gets past a record that is damaged on the primary", "a follo
 
   assert seen(read_until(reader(topic), rig, "r2", ms: 20_000)) == {~w(r0 doomed r2), nil, 0}
 end
-
-defp damage(directory, value) do
-  [path] = for path <- Path.wildcard("#{directory}/*"), File.read!(path) =~ value, do: path
-  {at, _} = :binary.match(File.read!(path), value)
-  File.open!(path, [:read, :write], &:file.pwrite(&1, at, "?"))
-end
