@@ -117,6 +117,7 @@ def servers(
         for stored in stored_schedules.stored_schedules():
             say(f"{stored.name}: {stored.about}")
         return Exit.OK
+    fixed = tuple(entry.partition(":")[0] for entry in fixed)  # here, any fix of a bug is the same
     if not (given["walks"] or given["follow"]) and (declared := configured_fixes(config)):
         fixed += tuple(fix.bug.name for fix in declared.entries if not fix.leaves)
     result = library.check_servers(fixed=fixed, stored=not no_stored, shrink=not no_shrink, **given)

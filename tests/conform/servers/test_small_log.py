@@ -171,6 +171,13 @@ def test_a_cause_excuses_only_its_violations_and_not_once_it_is_fixed(logs, case
     assert verdict(lambda _: True, **fixed) == ("FAIL", [])
 
 
+def test_the_option_fixed_takes_an_entry_of_the_setting(logs, case, monkeypatch):
+    monkeypatch.setitem(causes.CAUSES, "stale-head", lambda _: True)
+    options = "--schedule", case, "--no-shrink", "--fixed", "stale-head:tried"
+
+    assert command(logs / "read_then_write", *options) == Exit.BROKEN
+
+
 @pytest.mark.parametrize(
     ("mistake", "words"),
     [
