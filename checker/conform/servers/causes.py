@@ -6,7 +6,7 @@ because it excuses violations.
 """
 
 from collections.abc import Callable
-from itertools import combinations
+from itertools import combinations, dropwhile
 
 from malachi_model.checker.conform.servers.evidence import Evidence
 from malachi_model.checker.conform.servers.history import History, Place, Violation
@@ -364,7 +364,13 @@ def lasting_partition(seen: Evidence) -> bool:
 
 @cause
 def partial_view(seen: Evidence) -> bool:
-    """A node has sealed a segment that its view lacks, and has sent a consumer on to the next."""
+    """A node has sealed a segment that its view lacks, and has sent a consumer past its records."""
+    # If its view has the segment before as active, it serves that up to the new seal's end.
+    for page, believed, _ in seen.pages_past_a_seal():
+        own = [it for command, it in seen.seals() if command.sender == page.node]
+        unseen = [it for it in own if all(it.id != other.id for other in page.view)]
+        if believed.end is None and any(it.end == page.ends.get(it.range) for it in unseen):
+            return True
     place = seen.place
     if seen.violation.invariant not in SKIPPED or place is None:
         return False
@@ -467,13 +473,15 @@ def unread_vnode(seen: Evidence) -> bool:
 def unheard_split(seen: Evidence) -> bool:
     """No other node had heard of a move in time, so the topic is still fenced, or not found."""
     commands = seen.commands()
-    if _is_denied(seen) and seen.has_moved_its_topic:
-        # Another node's write of the ring ends this, as soon as gossip has spread it.
-        settled_at = seen.violation.time - RECOVERY_MS
-        writes = [it for it in commands if it.name == "advance" and not it.refusal]
-        writer = [it.sender for it in writes if it.time < settled_at][-1:]
-        return any(fence.sender in writer for fence in seen.unheard_splits())
     steps = [it for it in commands if it.name.endswith("_migration") or it.name == "extract_topic"]
+    if _is_denied(seen) and seen.has_moved_its_topic:
+        mover, settled_at = steps[-1].sender, seen.violation.time - RECOVERY_MS
+        later = dropwhile(lambda it: it is not steps[-1], commands)
+        writes = [it for it in later if it.name == "advance" and not it.refusal]
+        # Once the mover has completed the split, any other node's write of the ring spreads that.
+        writers = {it.sender for it in writes if it.time < settled_at}
+        is_spread = mover in writers and len(writers) > 1
+        return not is_spread and any(fence.sender == mover for fence in seen.unheard_splits())
     return (
         seen.violation.invariant in BLOCKED
         and any(it.refusal == "migrating" for it in commands)

@@ -8,6 +8,7 @@ violation, and is left out again.
 from collections.abc import Callable, Collection, Iterator, Mapping
 from copy import copy
 from dataclasses import replace
+from itertools import takewhile
 from typing import cast
 
 from malachi_model.checker.conform.servers.history import (
@@ -210,6 +211,12 @@ def harms_of_answer(answer: Fields, history: History) -> Iterator[tuple[str, str
 
 
 def _leads_with_a_current_view(answer: Fields, history: History) -> bool:
+    # The view is read after the answer, so it may have been behind if a command came in between.
+    since = takewhile(
+        lambda it: it["kind"] != "request" or it["id"] != answer["id"], history.events[::-1]
+    )
+    if any(event["kind"] == "command" for event in since):
+        return False
     view = {segment.id: segment for segment in segments_of(answer)}
     primaries = {it.replicas[0] for it in view.values() if it.end is None}
     return view == history.listed and primaries == {answer["node"]} and len(history.ranges) == 1

@@ -152,7 +152,15 @@ def without_n3(*ends, failed):
     return violation("healing_restores_copies", segment=short, looks=looks)
 
 
+def past_the_seal_at(node):
+    page = Page(99, node, 0, ("rec-2",), None, (segment(),), {0: 2})
+    return violation("delivered_is_final", record=record(2, 1), pages=(page,))
+
+
+TWO_SEALS = [seal(SEALED), seal(segment(number=1, start=1, length=1))]
 CASES = {
+    "an unseen seal raises the horizon": (past_the_seal_at("n1"), TWO_SEALS, ["partial-view"]),
+    "the unseen seal is another node's": (past_the_seal_at("n2"), TWO_SEALS, []),
     "failed-spare": (without_n3(2, 2, failed=((0, 0),)), [], ["failed-spare"]),
     "the spare has not failed": (without_n3(2, 2, failed=((0, 1),)), [], []),
     "a replica is short too": (without_n3(2, 1, failed=((0, 0),)), [], []),
@@ -160,11 +168,16 @@ CASES = {
     "the split has sealed nothing": (UNSPLIT, MISSED, []),
     "damage before the seal is known": (SHORT_AT_N1, ["damage n1 2"], ["damaged-head"]),
     "damage at another node": (SHORT_AT_N1, ["damage n2 2"], []),
-    "an unheard move": (LONG_FORGOTTEN, [RING, FENCE, MOVED, REST], ["unheard-split"]),
+    "an unheard move": (LONG_FORGOTTEN, [FENCE, MOVED, RING, REST], ["unheard-split"]),
+    "a new ring with the split still pending": (
+        LONG_FORGOTTEN,
+        [FENCE, MOVED, REST, command("advance", "n3")],
+        ["unheard-split"],
+    ),
     "a heard move": (LONG_FORGOTTEN, [RING, FENCE, PING, MOVED, REST], []),
     "an unheard move, and a new ring": (
         LONG_FORGOTTEN,
-        [RING, FENCE, MOVED, REST, command("advance", "n3")],
+        [FENCE, MOVED, RING, REST, command("advance", "n3")],
         [],
     ),
     "low-horizon": (hidden(1), [segment(2, 2, 1), "restart n1", segment(2, 2, 1)], ["low-horizon"]),
@@ -384,6 +397,15 @@ def test_one_answer_can_be_a_violation(answer, moves, expected):
     found = judging.harms_of_answer({"node": "n1"} | answer, history)
 
     assert [invariant for invariant, _ in found] == expected
+
+
+@pytest.mark.parametrize(("kinds", "count"), [("command request", 1), ("request command", 0)])
+def test_a_view_is_not_current_if_a_command_came_after_the_request(kinds, count):
+    history = history_of(*({"kind": kind, "id": 1} for kind in kinds.split()))
+    note(history, "register_segment", changed=[described()])
+    answer = {"node": "n1", "id": 1, "error": "invalid_position", "segments": [described()]}
+
+    assert len([*judging.harms_of_answer(answer, history)]) == count
 
 
 def test_each_seal_beyond_all_copies_is_a_violation_of_its_own():
