@@ -256,7 +256,7 @@ def thin_tail(seen: Evidence) -> bool:
             continue
         is_unreadable = all(now.end_at(node) < end for node in violation.looks)
         # A page that reaches such a segment fails as a whole, with the records before it.
-        has_failed = violation.error in {"sealed_segment_unreadable", "unreachable"}
+        has_failed = violation.error in {"sealed_segment_unreadable", "storage", "unreachable"}
         is_behind = seen.place and sealed.start <= seen.place.offset
         is_blocked = violation.invariant in UNREAD and (is_behind or has_failed)
         is_unhealed = violation.segment is not None and violation.segment.id == sealed.id

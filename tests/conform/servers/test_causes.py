@@ -211,6 +211,7 @@ CASES = {
         [seal(segment(2, 1, 1, length=2))],
         ["thin-tail"],
     ),
+    "a failed copy of a thin tail": (before_a_thin_tail("storage"), [seal(THIN)], ["thin-tail"]),
     "a page that reaches a thin tail": (
         before_a_thin_tail("unreachable"),
         [seal(THIN)],
