@@ -19,7 +19,7 @@ from typing import Any, NoReturn
 
 from malachi_model import reference
 from malachi_model.checker.conform.frontend.checking.behaviours import run_on_reference
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.stand_ins.serving import CrashError, reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess

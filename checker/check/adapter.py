@@ -14,8 +14,8 @@ from malachi_model.checker.check.reach import negation_of
 from malachi_model.checker.check.request import PAST_BUGS, Request
 from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
-from malachi_model.checker.conform.frontend.reports.summary import SearchResults
-from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.formats.terminal import last_lines
+from malachi_model.checker.conform.frontend.results.summary import SearchResults
 from malachi_model.checker.conform.searching import reports
 from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
 from malachi_model.checker.conform.searching.search import Result as BudgetResult

@@ -18,7 +18,7 @@ def _settings_in(config: Path | None) -> Mapping[str, Any]:
     path = config or applied_configuration()
     if path is None:
         return {}
-    from malachi_model.checker.conform.frontend.runner.configuration import read_configuration  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.conform.frontend.playing.configuration import read_configuration  # noqa: PLC0415 - slow to import
 
     # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
     return read_configuration(path)

@@ -16,7 +16,7 @@ from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.request import FIXED, FIXED_EVERYWHERE
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.check.summary import PAST_BUGS_LIMIT
-from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
+from malachi_model.checker.conform.frontend.results.fixed_bugs import changes_outside
 from malachi_model.checker.conform.searching import bug_budgets
 from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange

@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 
-from malachi_model.checker.conform.frontend.reports.summary import group_by_cause
-from malachi_model.checker.conform.frontend.runner.bench import Bench
-from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
+from malachi_model.checker.conform.frontend.results.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.results.known_failures import (
     compare_with_known,
     index_entries,
     known_failures_toml,
     read_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult, run_scenario
+from malachi_model.checker.conform.frontend.results.summary import group_by_cause
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.defective import PLAYED_AS, FaultyBroker
 from malachi_model.checker.conform.transport.channel import InProcess

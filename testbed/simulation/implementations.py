@@ -18,7 +18,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     Repairs,
     with_repairs,
 )
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError

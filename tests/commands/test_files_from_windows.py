@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.configuration import read_configuration
+from malachi_model.checker.conform.frontend.playing.configuration import read_configuration
 from malachi_model.checker.support.exits import Exit
 from tests.support.cases.recordings import path_of
 

@@ -6,13 +6,13 @@ It also works out which of them the command that replays a failure has to repeat
 from typing import Any
 
 from malachi_model.checker.commands.options import given_parameters, is_on_command_line
-from malachi_model.checker.conform.frontend.reports.summary import Rerun
-from malachi_model.checker.conform.frontend.runner import configuration
-from malachi_model.checker.conform.frontend.runner.configuration import (
+from malachi_model.checker.conform.frontend.playing import configuration
+from malachi_model.checker.conform.frontend.playing.configuration import (
     NAMES_ADAPTER,
     AdapterSpec,
 )
-from malachi_model.checker.conform.running.options import ReportPaths, RunOptions, repeated_options
+from malachi_model.checker.conform.frontend.results.summary import Rerun
+from malachi_model.checker.conform.stages.options import ReportPaths, RunOptions, repeated_options
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.report_files import applied_configuration
 from malachi_model.reference.releases import NAMED

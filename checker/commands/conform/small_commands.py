@@ -7,18 +7,18 @@ import click
 
 from malachi_model.checker.commands.conform.run import limit_option, tcp_option
 from malachi_model.checker.commands.options import role_option
-from malachi_model.checker.conform.frontend.reports import event_stream
-from malachi_model.checker.conform.frontend.reports.event_stream import read_events
-from malachi_model.checker.conform.frontend.reports.summary import claim_in_words, shell_command
-from malachi_model.checker.conform.frontend.reports.terminal import ending_lines
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.runner.coverage import measure_coverage
-from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.formats import event_stream
+from malachi_model.checker.conform.frontend.formats.event_stream import read_events
+from malachi_model.checker.conform.frontend.formats.terminal import ending_lines
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.coverage import measure_coverage
+from malachi_model.checker.conform.frontend.results.diagnosis import earliest_catch as where_caught
+from malachi_model.checker.conform.frontend.results.known_failures import (
     read_known,
     today,
     unscoped_warning,
 )
+from malachi_model.checker.conform.frontend.results.summary import claim_in_words, shell_command
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenarios,
@@ -34,11 +34,11 @@ from malachi_model.checker.conform.frontend.skeletons import (
     why_not_today,
 )
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
-from malachi_model.checker.conform.running.adapter_start import (
+from malachi_model.checker.conform.stages.adapter_start import (
     WelcomeError,
     start_error,
 )
-from malachi_model.checker.conform.running.smoke import try_first_calls
+from malachi_model.checker.conform.stages.smoke import try_first_calls
 from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.malachi.calls.calls import PROFILES

@@ -1,16 +1,9 @@
 """Compares a frontend of Malachi, in any language, with the reference, over a wire protocol.
 
-A run goes through these modules in turn.
-
-1. `selection` reads the settings and chooses handwritten `scenarios`, random `walks` and
-`selected_walks`. All consist of `steps`.
-
-2. `suite_run` plays each scenario against an adapter, which `pipes_and_sockets` starts. A failure
-is confirmed by a second run, and `shrinking` removes the steps that it does not need.
-
-3. `session` makes the calls of one run, as `messages` of protocol 1. `turns` checks one call,
-message by message, against all `behaviours` in which the reference allows it to go.
-
-4. `mismatches` describes the first message that is not allowed, and its rule. `known_failures`
-compares failures with the expected ones, and `reports` presents them.
+selection.py  reads the settings, and chooses among the `scenarios/`
+playing/      plays a scenario against an adapter, and repeats and shrinks a failure
+checking/     checks each call of one play against all that the reference allows
+results/      groups the failures by cause, and compares them with the known ones
+formats/      presents the results, in the terminal and in files
+stand_ins/    serves the reference, or a defective copy, in the place of a user's frontend
 """

@@ -11,14 +11,14 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY, OF_FRONTENDS
-from malachi_model.checker.conform.frontend.reports.summary import Rerun
-from malachi_model.checker.conform.frontend.runner.accepted import (
+from malachi_model.checker.conform.frontend.playing.accepted import (
     DEFAULT_FILE,
     Acceptance,
     read_accepted,
 )
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure, read_known
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.results.known_failures import KnownFailure, read_known
+from malachi_model.checker.conform.frontend.results.summary import Rerun
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.release_scenarios import replays_for

@@ -5,7 +5,7 @@ For example, `--profile core --profile heal --only 'core-*'` selects no scenario
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.conform.frontend.runner.suite_run import WALK
+from malachi_model.checker.conform.frontend.playing.suite_run import WALK
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario

@@ -20,27 +20,27 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.conform.frontend import selection
-from malachi_model.checker.conform.frontend.reports.summary import (
-    Rerun,
-    claim_in_words,
-    claim_of_run,
-)
-from malachi_model.checker.conform.frontend.reports.terminal import (
+from malachi_model.checker.conform.frontend.formats.terminal import (
     ending_lines,
     failure_with_rerun,
     last_lines,
 )
-from malachi_model.checker.conform.frontend.runner import known_failures
-from malachi_model.checker.conform.frontend.runner.bench import (
+from malachi_model.checker.conform.frontend.playing.bench import (
     needs_missing_hash,
     needs_optional_call,
 )
-from malachi_model.checker.conform.frontend.runner.configuration import (
+from malachi_model.checker.conform.frontend.playing.configuration import (
     AdapterSpec,
     read_configuration,
     release_line,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results import known_failures
+from malachi_model.checker.conform.frontend.results.summary import (
+    Rerun,
+    claim_in_words,
+    claim_of_run,
+)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.plugin import CONFIG

@@ -9,7 +9,7 @@ other call.
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_READS
+from malachi_model.checker.conform.frontend.playing.lacking_queries import OPTIONAL_READS
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Version

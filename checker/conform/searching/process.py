@@ -16,7 +16,7 @@ from typing import NamedTuple
 import orjson
 
 from malachi_model.checker.conform.frontend.checking.turns import OVER, check_message_id
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import AnswerFun, ChannelError
 from malachi_model.checker.conform.transport.messages import Message

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
-from malachi_model.checker.conform.frontend.runner.configuration import (
+from malachi_model.checker.conform.frontend.playing.configuration import (
     protocol_settings,
 )
 from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of

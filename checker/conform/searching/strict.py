@@ -13,7 +13,7 @@ from malachi_model.checker.conform.frontend.checking.logged_views import command
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Fork, Step
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.searching.frontend import ForeignFrontend
 from malachi_model.checker.conform.searching.process import Call, Process

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     Exhaustive,
     LeftOut,

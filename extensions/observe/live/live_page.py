@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import ceil, floor, log10
 from typing import NamedTuple
 
-from malachi_model.checker.conform.frontend.reports.page import render_page
+from malachi_model.checker.conform.frontend.formats.page import render_page
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.extensions.observe.histories import history_report
 from malachi_model.extensions.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Incident

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 
-from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.formats.terminal import last_lines
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested

@@ -6,7 +6,7 @@ from itertools import groupby
 
 from docutils import nodes
 
-from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
+from malachi_model.checker.conform.frontend.formats.event_stream import RunEvents
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, OPEN_BUGS

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from malachi_model.checker.conform.frontend.reports import event_stream
+from malachi_model.checker.conform.frontend.formats import event_stream
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples

@@ -18,8 +18,8 @@ import pytest
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.conform.small_commands import write_new_files
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.bench import Bench, needs_missing_hash
-from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult, run_scenario
+from malachi_model.checker.conform.frontend.playing.bench import Bench, needs_missing_hash
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import OPEN
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.scenarios.walks import walks

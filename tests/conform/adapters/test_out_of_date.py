@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.searched_frontends import Quirky

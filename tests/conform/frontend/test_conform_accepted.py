@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.conform.frontend.checking.mismatches import DIFFERENCES
 from malachi_model.checker.conform.frontend.checking.steps import foreign_step
-from malachi_model.checker.conform.frontend.runner.accepted import (
+from malachi_model.checker.conform.frontend.playing.accepted import (
     NOTHING_ACCEPTED,
     Acceptance,
     Sighting,
@@ -16,9 +16,9 @@ from malachi_model.checker.conform.frontend.runner.accepted import (
     read_accepted,
     split_tables,
 )
-from malachi_model.checker.conform.frontend.runner.bench import Bench
-from malachi_model.checker.conform.frontend.runner.known_failures import compare_with_known
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.known_failures import compare_with_known
 from malachi_model.checker.conform.frontend.scenarios import probes as steps
 from malachi_model.checker.conform.frontend.scenarios.probes import call_step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario

@@ -18,7 +18,7 @@ import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.steps import Fork, Load, StateCheck
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     Exhaustive,
     collect_calls,

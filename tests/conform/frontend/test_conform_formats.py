@@ -13,8 +13,8 @@ from markdown_it import MarkdownIt
 from tinyhtml5.parser import HTMLParser
 from xmlschema import XMLSchema
 
-from malachi_model.checker.conform.frontend.reports import junit, markdown, page, sarif
-from malachi_model.checker.conform.frontend.reports.summary import Summary
+from malachi_model.checker.conform.frontend.formats import junit, markdown, page, sarif
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from tests.conform.frontend import test_conform_reports
 from tests.conform.frontend.test_conform_reports import HOSTILE, judged, summary
 

@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.conform.frontend.checking.behaviours import UNLEARNED
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
     of_text,

@@ -10,9 +10,9 @@ from datetime import date
 import pytest
 
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
-from malachi_model.checker.conform.frontend.reports.summary import Rerun, Summary
-from malachi_model.checker.conform.frontend.runner.bench import Bench
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.known_failures import (
     KnownFailure,
     compare_with_known,
     index_entries,
@@ -20,7 +20,7 @@ from malachi_model.checker.conform.frontend.runner.known_failures import (
     matching_entry,
     read_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import selected_walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import (

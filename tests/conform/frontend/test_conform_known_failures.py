@@ -14,14 +14,14 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     format_truncated,
     summarise,
 )
-from malachi_model.checker.conform.frontend.runner.bench import Bench
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.known_failures import (
     KnownFailure,
     compare_with_known,
     index_entries,
     read_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named

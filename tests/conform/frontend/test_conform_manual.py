@@ -13,8 +13,8 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
-from malachi_model.checker.conform.frontend.runner.accepted import read_accepted
-from malachi_model.checker.conform.frontend.runner.configuration import KEYS
+from malachi_model.checker.conform.frontend.playing.accepted import read_accepted
+from malachi_model.checker.conform.frontend.playing.configuration import KEYS
 from malachi_model.checker.conform.frontend.skeletons import CONFIG, SKELETONS
 from malachi_model.checker.conform.transport.messages import Capabilities
 from malachi_model.checker.model.malachi.calls.calls import PROFILES

@@ -10,8 +10,8 @@ from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
 )
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for, trial_fixes
 from malachi_model.checker.conform.frontend.checking.variants import LocalFix, with_repairs
-from malachi_model.checker.conform.frontend.runner.bench import DeclaredProtocol
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.bench import DeclaredProtocol
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,
     shipped_scenarios,

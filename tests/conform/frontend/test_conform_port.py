@@ -5,7 +5,7 @@ import re
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.hashes import PLACEMENT, POSITION, RING
+from malachi_model.checker.conform.frontend.results.hashes import PLACEMENT, POSITION, RING
 from malachi_model.checker.support.exits import Exit
 from testbed.javascript_port import BLIND_TRIAL, PORT, SCENARIOS, patched_port_command, port_command
 from tests.support.adapters.javascript_port import conform_port, needs_node

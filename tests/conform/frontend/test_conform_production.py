@@ -9,17 +9,17 @@ from datetime import date
 import pytest
 
 from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
-from malachi_model.checker.conform.frontend.reports.summary import Rerun, Summary, group_by_cause
-from malachi_model.checker.conform.frontend.reports.terminal import overview_lines
-from malachi_model.checker.conform.frontend.runner.bench import Bench, PlayResult
-from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.formats.terminal import overview_lines
+from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
+from malachi_model.checker.conform.frontend.results.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.results.known_failures import (
     compare_with_known,
     index_entries,
     known_failures_toml,
     read_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult, run_scenario
+from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary, group_by_cause
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,
     shipped_scenarios,

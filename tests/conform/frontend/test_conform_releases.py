@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.plugin.items import ScenarioPlayer, read_settings
 from malachi_model.checker.conform.searching.search import configured

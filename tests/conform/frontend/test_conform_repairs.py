@@ -8,9 +8,9 @@ import jsonschema_rs
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.open_bugs import OUTSIDE, bug_verdicts
-from malachi_model.checker.conform.frontend.runner.bench import Bench
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.open_bugs import OUTSIDE, bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.scenarios.walks import walk

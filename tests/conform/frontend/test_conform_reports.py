@@ -21,7 +21,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     Outcome,
 )
-from malachi_model.checker.conform.frontend.reports import (
+from malachi_model.checker.conform.frontend.formats import (
     event_stream,
     junit,
     markdown,
@@ -29,16 +29,16 @@ from malachi_model.checker.conform.frontend.reports import (
     sarif,
     terminal,
 )
-from malachi_model.checker.conform.frontend.reports.summary import Rerun, Summary, claim_in_words
-from malachi_model.checker.conform.frontend.reports.terminal import missing_calls_phrase
-from malachi_model.checker.conform.frontend.runner.known_failures import (
+from malachi_model.checker.conform.frontend.formats.terminal import missing_calls_phrase
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
+from malachi_model.checker.conform.frontend.results.known_failures import (
     CheckedResult,
     KnownFailure,
     compare_with_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
+from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary, claim_in_words
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
-from malachi_model.checker.conform.running.judge import judge
+from malachi_model.checker.conform.stages.judge import judge
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit

@@ -16,7 +16,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     read_unobserved,
     unobserved_spec_rules,
 )
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import SUFFIX, shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess, Line

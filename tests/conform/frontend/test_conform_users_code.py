@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.operations import operation_with

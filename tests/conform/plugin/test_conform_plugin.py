@@ -15,7 +15,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.plugin import items
-from malachi_model.checker.conform.running import run as run_results
+from malachi_model.checker.conform.stages import run as run_results
 from tests.support.adapters.conformance import SERVE
 
 pytest_plugins = ["pytester"]
@@ -74,7 +74,7 @@ def test_without_an_adapter_the_plugin_collects_and_imports_nothing(
         b"'malachi_model.reference'",
         b"'malachi_model.spec'",
         b"'click'",
-        b"'malachi_model.checker.conform.frontend.runner.suite_run'",
+        b"'malachi_model.checker.conform.frontend.playing.suite_run'",
     } & {each.strip(b" []\n") for each in loaded.stdout.split(b",")}
 
 

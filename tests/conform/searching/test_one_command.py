@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.open_bugs import todays_bug_lines
-from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.results.open_bugs import todays_bug_lines
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.selection import ConformSettings
-from malachi_model.checker.conform.running import search as second_half
 from malachi_model.checker.conform.searching import bug_budgets, selection
 from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
+from malachi_model.checker.conform.stages import search as second_half
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes

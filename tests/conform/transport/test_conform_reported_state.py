@@ -11,7 +11,7 @@ import pytest
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, StateCheck, Step
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.frontend.stand_ins.serving import (

@@ -9,7 +9,7 @@ import json
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner import configuration
+from malachi_model.checker.conform.frontend.playing import configuration
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml

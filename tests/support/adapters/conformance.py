@@ -13,8 +13,8 @@ from typing import BinaryIO
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
-from malachi_model.checker.conform.frontend.reports.summary import format_claim
-from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
+from malachi_model.checker.conform.frontend.results.summary import format_claim
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,

@@ -3,7 +3,7 @@
 import pytest
 
 from extensions.observe.tests.support import more_brokers, unseen_brokers
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     selected_walk,

@@ -12,7 +12,7 @@ import pytest
 from extensions.observe.tests.support.more_brokers import ONE_TOO_FAR
 from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
 from malachi_model.checker.conform.frontend.checking.session import KEY
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     FaultyBroker,
 )

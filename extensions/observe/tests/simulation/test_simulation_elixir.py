@@ -8,7 +8,7 @@ from io import StringIO
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED

@@ -8,7 +8,7 @@ import json
 import re
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
+from malachi_model.checker.conform.frontend.results.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import PLAN

@@ -1,0 +1,1 @@
+"""Plays scenarios against an adapter, and repeats and shrinks failures. Begin with `suite_run`."""

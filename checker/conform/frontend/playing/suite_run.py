@@ -1,0 +1,473 @@
+"""Plays scenarios against an adapter, and finds each one's outcome and conformance level.
+
+A `Trial` tests one scenario on a `Bench`. A scenario that fails is played again to rule out
+flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and a
+wrong state fails at L3, and still reaches L2.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state.
+
+A *walk* is a random scenario. The *signature* of a mismatch is its outcome, call and wrong field.
+"""
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from malachi_model.checker.conform.frontend.checking.changes import Change
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    BREAKDOWNS,
+    FAILURES,
+    CallMismatch,
+    CauseKey,
+    Outcome,
+)
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE
+from malachi_model.checker.conform.frontend.checking.variants import (
+    Repairs,
+    missing_repair,
+)
+from malachi_model.checker.conform.frontend.playing.bench import (
+    Bench,
+    PlayResult,
+    missing_features,
+    repairs_of,
+)
+from malachi_model.checker.conform.frontend.playing.first_wrong_call import first_wrong_call
+from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
+from malachi_model.checker.conform.frontend.playing.misapplied_commands import (
+    with_misapplied_command,
+)
+from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
+from malachi_model.checker.conform.frontend.scenarios.probes import (
+    probes,
+)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
+from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
+from malachi_model.checker.conform.transport.channel import (
+    ChannelError,
+    Line,
+)
+from malachi_model.checker.conform.transport.messages import Level
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.model.malachi.calls.serving_calls import (
+    WIRE_OPERATIONS,
+)
+from malachi_model.reference.repair_table import REPAIRS
+
+LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
+"""For each kind of failure, the lower conformance level at which the scenario is retried."""
+WALK = "walk-"
+"""The prefix of the names of random walks, the scenarios that are generated from a seed."""
+BEHIND = 20
+"""How often at most a failing random scenario is replayed to find further failures.
+
+Each replay leaves out the step that failed before.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ShrunkFailure:
+    """A mismatch, and the shrunk run that reproduces it."""
+
+    mismatch: CallMismatch
+    steps: tuple[Step, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioResult:
+    """The result of one scenario."""
+
+    scenario: Scenario
+    outcome: Outcome
+    level: Level | None
+    """The highest level at which the scenario passes; None if it passes at no level."""
+    calls: int
+    mismatch: CallMismatch | None = None
+    steps: tuple[Step, ...] = ()
+    """The failing run, after shrinking."""
+    lacks: tuple[Profile, ...] = ()
+    """For an unsupported scenario, the profiles (groups of calls) that the adapter lacks."""
+    missing: tuple[str, ...] = ()
+    """The calls that the adapter lacks."""
+    note: str = ""
+    """Why the scenario is unsupported or inconclusive, or how it is flaky."""
+    complaints: bytes = b""
+    """The end of what the adapter wrote on standard error during the failing run."""
+    lines: tuple[Line, ...] = ()
+    """The messages exchanged, if recording them was requested."""
+    seconds: float = field(default=0.0, compare=False)
+    """The time taken in seconds, including the runs for shrinking."""
+    behind: tuple[ShrunkFailure, ...] = ()
+    """Further failures of a random scenario, found after removing the steps that failed."""
+    other_choices: frozenset[str] = frozenset()
+    """The calls that passed with other replies or requests than the reference's."""
+    bugs_met: frozenset[str] = frozenset()
+    """The open bugs whose wrong answers were accepted in a scenario that passed."""
+    ran: frozenset[str] = frozenset()
+    """Those of the adapter's `exports` that ran, as far as the adapter lived to say so."""
+    skipped: tuple[str, ...] = ()
+    """The query of each step that was left out, because the adapter lacks it."""
+    changes: tuple[Change, ...] = ()
+    """The calls that have differed in an accepted way."""
+    is_as_accepted: bool = True
+    """False if the scenario passes, but not with the changes that were accepted in it."""
+
+    @property
+    def failures(self) -> tuple[ShrunkFailure, ...]:
+        """All failures of the scenario, each with a different cause."""
+        first = () if self.mismatch is None else (ShrunkFailure(self.mismatch, self.steps),)
+        return (*first, *self.behind)
+
+    @property
+    def profiles(self) -> tuple[Profile, ...]:
+        """The profiles for which the result counts."""
+        return self.lacks or self.scenario.reported_profiles
+
+
+def run_scenario(
+    bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
+) -> ScenarioResult:
+    """Play a scenario and return its result, after rerunning and optionally shrinking a failure.
+
+    Unrealistic inputs may be left out for an adapter that does not declare `defensive`, and so are
+    the queries that it lacks. Raises StartError if no adapter can be started.
+    """
+    began = time.monotonic()
+    skipped: tuple[str, ...] = ()
+    with suppress(ChannelError):  # the trial reports it
+        if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
+            scenario = realistic_scenario(scenario)
+        scenario, skipped = without_lacking_queries(bench.welcome(), scenario)
+    trial = Trial(bench, scenario, level, shrink)
+    result = replace(trial.run(), skipped=skipped)
+    return replace(result, ran=frozenset(trial.ran), seconds=time.monotonic() - began)
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """Tests one scenario against an adapter at a given level."""
+
+    bench: Bench
+    scenario: Scenario
+    level: Level
+    is_shrunk: bool
+    """Whether a failing run is shrunk."""
+    ran: set[str] = field(default_factory=set)
+    """The adapter's `exports` that its steps have run so far."""
+
+    def run(self) -> ScenarioResult:
+        """Play the scenario, confirm and shrink any failure, and return the result."""
+        bench, scenario = self.bench, self.scenario
+        try:
+            lack = missing_features(bench.welcome(), scenario)
+        except ChannelError:
+            # Playing the scenario meets the same error, and reports it.
+            lack = ""
+        if lack:
+            missing = tuple(sorted(scenario.ops - bench.welcome().ops))
+            lacks = tuple(sorted({WIRE_OPERATIONS[op].profile for op in missing}))
+            return ScenarioResult(
+                scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
+            )
+        first = self._play_in_its_protocol()
+        result = ScenarioResult(
+            scenario,
+            "inconclusive",
+            None,
+            first.calls,
+            complaints=first.complaints,
+            lines=first.lines,
+            changes=first.changes,
+        )
+        mismatch = first.mismatch
+        is_undecided = mismatch.outcome == "inconclusive" if mismatch else not first.calls
+        if is_undecided:
+            note = mismatch.text if mismatch else "it makes no call of an open broker"
+            return replace(result, note=note)
+        if mismatch is None:
+            return self._as_pass(result, first)
+        steps = scenario.steps[: mismatch.step + 1]
+        result = replace(result, outcome=mismatch.outcome, mismatch=mismatch, steps=steps)
+        if bench.acceptance.has_symptom(mismatch):
+            result = replace(result, note="An accepted change is like this one, but not the same.")
+        if mismatch.signature in bench.fatal:
+            return result
+        try:
+            return self._confirm_failure(result, mismatch)
+        except StartError as error:
+            # It did start before, so this scenario's failure is still worth reporting.
+            return replace(result, note=f"the adapter could not be started again: {error}")
+
+    def _as_pass(self, result: ScenarioResult, played: PlayResult) -> ScenarioResult:
+        """Return a scenario without a mismatch as a pass, unless its new changes vary."""
+        acceptance = self.bench.acceptance
+        if acceptance.takes_all and played.changes:
+            again = self._play(self.scenario.steps).changes
+            if [it.fingerprint for it in again] != [it.fingerprint for it in played.changes]:
+                note = "it differs from the reference in another way each time"
+                mismatch = played.changes[0].mismatch
+                return replace(result, outcome="flaky", mismatch=mismatch, note=note, changes=())
+        return replace(
+            result,
+            outcome="pass",
+            level=self.level,
+            other_choices=played.other_choices,
+            bugs_met=played.bugs_met,
+            is_as_accepted=acceptance.is_met_by(self.scenario, played.changes),
+        )
+
+    def _play_in_its_protocol(self) -> PlayResult:
+        """Play the scenario, and require the repairs and fixes that the frontend has.
+
+        The probes for them wait until the adapter has got through one scenario. That one is played
+        again if they find any.
+        """
+        first = self._play(self.scenario.steps)
+        is_working = first.mismatch is None or first.mismatch.outcome in FAILURES
+        if is_working and self.bench.found is None:
+            found = self.bench.detect_repairs(self.level)
+            is_other = self.bench.protocol.repairs or self.bench.fixes != self.bench.protocol.fixes
+            if found.repairs or found.trials or is_other:
+                return self._play(self.scenario.steps)
+        return first
+
+    def _with_repair_spec_rule(
+        self, mismatch: CallMismatch, steps: tuple[Step, ...]
+    ) -> CallMismatch:
+        """Return the mismatch, with a repair's or today's rule if the lack of that explains it."""
+
+        def passes(repairs: Repairs) -> bool:
+            """Return whether the steps up to the mismatch pass with these repairs."""
+            until = steps[: mismatch.step + 1]
+            return self.bench.play(self.scenario, until, self.level, repairs).mismatch is None
+
+        repairs = self.bench.repairs(self.scenario.demanded)
+        repair = missing_repair(repairs, mismatch.op, passes) if mismatch.op in OPERATIONS else None
+        # A built-in probe tests one repair, so any failure in it counts against that repair.
+        if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
+            repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
+        if repair is None and (today := self.bench.protocol.today):
+            for rule_id in WRAPPERS_OF_RULE:
+                # Several rules may explain one run: without a horizon, no seal lowers it either.
+                is_explained = passes(replace(repairs, today=today.without(rule_id)))
+                if is_explained and self._fails_a_scenario_of(rule_id, repairs):
+                    return replace(mismatch, rule_id=rule_id)
+            if self._reads_to_a_wrong_mark(mismatch, steps):
+                return replace(mismatch, rule_id="TDY-13")
+        return mismatch if repair is None else replace(mismatch, rule_id=repair.rule_id)
+
+    def _reads_to_a_wrong_mark(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> bool:
+        """Return whether a read fails after `seed_durable`, but not after a plain recovery."""
+        ops = {step.op for step in steps[: mismatch.step] if isinstance(step, BrokerCall)}
+        if mismatch.op != "read_consume" or "seed_durable" not in ops:
+            return False
+        plain = todays_scenarios()["today-a-mark-is-recovered"]
+        return self.bench.play(plain, plain.steps, self.level).mismatch is None
+
+    def _fails_a_scenario_of(self, rule_id: str, repairs: Repairs) -> bool:
+        """Return whether the frontend fails one of the scenarios for a rule of today's protocol."""
+        welcome = self.bench.welcome()
+        own = (one for one in todays_scenarios().values() if rule_id in one.rule_ids)
+        return any(
+            self.bench.play(scenario, scenario.steps, self.level, repairs).mismatch
+            for scenario, _ in (without_lacking_queries(welcome, one) for one in own)
+            if not missing_features(welcome, scenario)
+        )
+
+    def _alias_of(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> CauseKey | None:
+        """Return the key that a mismatch has if each call may choose its fixes and repairs."""
+        repairs = self.bench.repairs(self.scenario.demanded)
+        loose, until = repairs_of(repairs.allowed, repairs.demanded), steps[: mismatch.step + 1]
+        other = self.bench.play(self.scenario, until, self.level, loose).mismatch
+        return None if other is None else other.key
+
+    def _with_known_bug(self, mismatch: CallMismatch) -> CallMismatch:
+        """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
+        for name in mismatch.suspects:
+            if cause := self.bench.cause_of_bug(name, self.level):
+                is_walk = self.scenario.id.startswith(WALK)
+                return replace(mismatch, bug=name, same_as=cause if is_walk else None)
+        return mismatch
+
+    def _with_first_wrong_call(
+        self, mismatch: CallMismatch, steps: tuple[Step, ...]
+    ) -> CallMismatch:
+        """Return the mismatch, with any earlier one that this level misses, and its command."""
+        is_explained = mismatch.bug or mismatch.rule_id.startswith(("REP-", "TDY-"))
+        if is_explained or mismatch.outcome not in FAILURES:
+            return mismatch
+
+        def play(watched: tuple[Step, ...], level: Level) -> CallMismatch | None:
+            return self.bench.play(self.scenario, watched, level).mismatch
+
+        welcome, mode = self.bench.welcome(), self.scenario.backend.mode
+        watch = partial(first_wrong_call, welcome=welcome, mode=mode, play=play)
+        first = None if self.level == "L3" else watch(steps[: mismatch.step + 1])
+        if first is None or (first.step, first.outcome) == (mismatch.step, mismatch.outcome):
+            return with_misapplied_command(mismatch, steps, watch)
+        first = replace(first, replies=mismatch.replies)
+        return replace(mismatch, earlier=with_misapplied_command(first, steps, watch))
+
+    def _without_repeated_bugs(
+        self, further: tuple[ShrunkFailure, ...], first: CallMismatch
+    ) -> tuple[ShrunkFailure, ...]:
+        """Return the further failures of a walk, without those that repeat a known bug."""
+        kept: list[ShrunkFailure] = []
+        seen = {first.bug}
+        for each in further:
+            mismatch = self._with_known_bug(each.mismatch)
+            if not mismatch.bug or mismatch.bug not in seen:
+                traced = self._with_first_wrong_call(mismatch, each.steps)
+                kept.append(replace(each, mismatch=traced))
+            seen.add(mismatch.bug)
+        return tuple(kept)
+
+    def _play(self, steps: tuple[Step, ...]) -> PlayResult:
+        """Play steps of this scenario at this trial's level."""
+        played = self.bench.play(self.scenario, steps, self.level)
+        self.ran.update(played.ran)
+        return played
+
+    def _confirm_failure(self, first: ScenarioResult, mismatch: CallMismatch) -> ScenarioResult:
+        """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
+        again = failure_signature(self._play(self.scenario.steps))
+        if again != mismatch.signature:
+            note = f"once {mismatch.signature}, then {again or 'pass'}"
+            return ScenarioResult(self.scenario, "flaky", None, first.calls, mismatch, note=note)
+        if mismatch.outcome in BREAKDOWNS:
+            self.bench.fatal.add(mismatch.signature)
+            return first
+        shrunk, near = self._shrink(self.scenario.steps, mismatch)
+        replayed = self._play(shrunk)
+        further = tuple(self._further_failures(mismatch))
+        alias = self._alias_of(mismatch, self.scenario.steps)
+        mismatch = replace(
+            self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk),
+            near=near,
+            alias=alias,
+        )
+        mismatch = self._with_first_wrong_call(self._with_known_bug(mismatch), shrunk)
+        return replace(
+            first,
+            outcome=mismatch.outcome,
+            mismatch=mismatch,
+            steps=shrunk,
+            lines=replayed.lines,
+            # A program may write a warning only once, and so not in the replay.
+            complaints=replayed.complaints or first.complaints,
+            behind=self._without_repeated_bugs(further, mismatch),
+            level=self._retry_at_lower_levels(mismatch.outcome),
+        )
+
+    def _shrink(
+        self, steps: tuple[Step, ...], mismatch: CallMismatch
+    ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
+        """Shrink a failing run, if shrinking is on; return it with the failure causes seen.
+
+        A walk that shows a known bug is only cut off: the bug's own scenario is its short run.
+        """
+        if not self.is_shrunk:
+            return steps, frozenset()
+        # A shorter run of a second change could turn out to show only the accepted one.
+        if self.bench.acceptance.has_symptom(mismatch) or self._with_known_bug(mismatch).same_as:
+            return steps[: mismatch.step + 1], frozenset()
+        near: set[CauseKey] = set()
+        scenario = replace(self.scenario, steps=steps)
+        shrunk = shrink_scenario(self.bench, scenario, mismatch, self.level, near)
+        return shrunk, frozenset(near)
+
+    def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
+        """Replay a random scenario without its failing steps; yield up to `BEHIND` failures.
+
+        Otherwise a frontend's first defect would hide all others in most random scenarios.
+        """
+        if not self.scenario.id.startswith(WALK):
+            return
+        causes = {(first.own_key, first.suspects)}
+        steps = without_failing_step(self.scenario.steps, first)
+        for _ in range(BEHIND):
+            mismatch = self._play(steps).mismatch
+            if mismatch is None:
+                return
+            shrunk = steps[: mismatch.step + 1]
+            if mismatch.outcome in BREAKDOWNS:
+                # The adapter broke down. Report that if it is reproducible, and look no further.
+                if failure_signature(self._play(steps)) == mismatch.signature:
+                    yield ShrunkFailure(mismatch, shrunk)
+                return
+            if (mismatch.own_key, mismatch.suspects) in causes:
+                # The same failure again. Drop all later calls of its kind, to get past it.
+                steps = without_failing_step(steps, mismatch, is_op_left_out=True)
+                continue
+            causes.add((mismatch.own_key, mismatch.suspects))
+            shrunk, near = self._shrink(shrunk, mismatch)
+            replayed = self._play(shrunk).mismatch
+            if replayed is None or replayed.signature != mismatch.signature:
+                return
+            yield ShrunkFailure(
+                replace(replayed, near=near, alias=self._alias_of(mismatch, steps)), shrunk
+            )
+            steps = without_failing_step(steps, mismatch)
+
+    def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
+        """Replay a failed scenario at lower levels, and return the highest that passes, if any."""
+        while outcome in LOWER:
+            level = LOWER[outcome]
+            if level == "L0":
+                # The wrong reply was well-formed, which is all that L0 asks.
+                return "L0"
+            mismatch = self.bench.play(self.scenario, self.scenario.steps, level).mismatch
+            if mismatch is None:
+                return level
+            if mismatch.outcome == outcome:
+                return None
+            outcome = mismatch.outcome
+        return None
+
+
+def without_failing_step(
+    steps: tuple[Step, ...], mismatch: CallMismatch, *, is_op_left_out: bool = False
+) -> tuple[Step, ...]:
+    """Drop the failing step, and with `is_op_left_out` all later calls of the same function."""
+    rest = steps[mismatch.step + 1 :]
+    if is_op_left_out:
+        rest = tuple(
+            each for each in rest if not (isinstance(each, BrokerCall) and each.op == mismatch.op)
+        )
+    return (*steps[: mismatch.step], *rest)
+
+
+def failure_signature(played: PlayResult) -> str:
+    """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
+    return "" if played.mismatch is None else played.mismatch.signature
+
+
+def shrink_scenario(
+    bench: Bench,
+    scenario: Scenario,
+    mismatch: CallMismatch,
+    level: Level,
+    near: set[CauseKey] | None = None,
+) -> tuple[Step, ...]:
+    """Shrink a failing scenario, and return the fewest steps found that fail the same way.
+
+    If a shorter run fails in the same call and field, its failure cause is added to `near`.
+    """
+
+    def fails(steps: tuple[Step, ...]) -> bool:
+        """Return whether the steps fail as the original did; add like failures to `near`."""
+        other = bench.play(scenario, steps, level).mismatch
+        if other is None or other.signature != mismatch.signature:
+            return False
+        if near is not None:
+            near.add(other.general_key)
+        return other.key == mismatch.key and other.crash_kind == mismatch.crash_kind
+
+    return StepShrinker(fails).shrink(scenario.steps[: mismatch.step + 1])
