@@ -49,6 +49,16 @@ def with_jobs(machine, model, jobs, max_states=None, **options):
     return replace(report, seconds=0), stored, passes.fields[k.REPORTED]
 
 
+def with_scouts(machine, model, jobs, max_states=None):
+    """Yield searches until the scouts take part in one. A small one can end before they wake."""
+    for _ in range(100):
+        report, stored, reported = with_jobs(machine, model, jobs, max_states)
+        yield report, stored
+        if reported:
+            return
+    pytest.fail("the scouts never report on a state")
+
+
 @pytest.mark.parametrize(
     ("protocol", "exact_states", "max_states", "verdict"),
     [
@@ -69,10 +79,9 @@ def test_the_report_and_the_order_of_the_states_do_not_depend_on_the_jobs(
 
     assert (report.verdict, report.is_reduced, reported) == (verdict, exact_states < 10**6, 0)
     for jobs in (2, 4):
-        shared_report, shared_stored, reported = with_jobs(machine, model, jobs, max_states)
-        assert reported > 0
-        assert shared_report == report
-        assert shared_stored == stored
+        for shared_report, shared_stored in with_scouts(machine, model, jobs, max_states):
+            assert shared_report == report
+            assert shared_stored == stored
     assert threading.active_count() == threads
 
 
