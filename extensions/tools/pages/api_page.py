@@ -9,6 +9,7 @@ import inspect
 import re
 import sys
 from collections.abc import Iterator
+from copy import deepcopy
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,8 +21,8 @@ Definition = ast.ClassDef | ast.FunctionDef | ast.Assign
 INTRODUCTION = (
     "# Python API\n\n"
     "This page lists everything that you can import from `malachi_model`, as in "
-    "`from malachi_model import Cluster`. Each method has the first paragraph of its docstring, "
-    "and `help(Cluster)` has the rest. For examples, see [the guide](../guides/python.md).\n\n"
+    "`from malachi_model import Cluster`. `help(Cluster)` also has the types of the arguments, "
+    "and each method's whole docstring. For examples, see [the guide](../guides/python.md).\n\n"
     "The main entry points are [`Broker`](#broker), [`Cluster`](#cluster), "
     "[`connect`](#connect), [`check`](#check) and [`reach`](#reach). "
     "[The last list](#other-types) says where to find the types that have no section here. "
@@ -224,7 +225,11 @@ def _signature(node: ast.FunctionDef, name: str) -> str:
     result = "None" if node.returns is None else ast.unparse(node.returns)
     if any(ast.unparse(each).endswith("property") for each in node.decorator_list):
         return f"{name}: {result}"
-    parameters = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(node.args)).replace("=", " = ")
+    arguments = deepcopy(node.args)
+    for each in ast.walk(arguments):
+        if isinstance(each, ast.arg):
+            each.annotation = None
+    parameters = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(arguments))
     return f"{name}({parameters})" + ("" if result == "None" else f" -> {result}")
 
 
