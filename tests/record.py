@@ -35,7 +35,6 @@ from malachi_model.extensions.tools.mutants.mutants import mutants_of, outdated_
 from malachi_model.extensions.tools.pages import api_page, manual
 from malachi_model.extensions.tools.traceability.necessity import UNCOUNTED, read_entries
 from tests.support.pages import files as pages_of_results
-from tests.support.pages.function_races import record_races
 
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
@@ -213,7 +212,6 @@ def main(limit: int | None = None) -> str | None:
         return f"nothing is recorded: {error}"
     print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
     renumber_survivors()
-    record_races()
     write_file(ROOT / "docs/reference/commands.md", manual.page())
     write_file(ROOT / "docs/reference/python.md", api_page.page())
     for path, text in derived_files().items():

@@ -1,8 +1,7 @@
-"""Leads from the API document of `Malachi.Broker` to our code, rules and races."""
+"""Leads from the API document of `Malachi.Broker` to our code and rules."""
 
 import ast
 import inspect
-import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -24,14 +23,12 @@ from malachi_model.checker.report.lookup.catalogues import (
     spec_rule_sentences,
 )
 from malachi_model.checker.report.lookup.citations import ID, SourcePlace, place_of
-from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.reference import frontend, machine
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.premises import is_tempting
 
-RACES_FILE = GENERATED / "function_races.json"
 _LISTED = shipped_toml("malachi_model.spec", "statements.toml")
 ISSUES: Mapping[str, Mapping[str, str]] = _LISTED["issues"]
 """The issues of Malachi that the document describes, by a name such as `#41`."""
@@ -124,10 +121,6 @@ class DocumentedFunction:
     def callers_in_machine(self) -> list[str]:
         """Return the places of the machine's functions that call it directly."""
         return [place for rule, place in _uses_in_machine() if CALL_OF_RULE.get(rule) is self.call]
-
-    def races(self) -> list[str]:
-        """Return some scopes in the mode `raft` whose searches were seen to call it."""
-        return list(json.loads(RACES_FILE.read_bytes())[self.signature])
 
     def false_statements(self) -> list[Mapping[str, Any]]:
         """Return the entries of `statements.toml` on it that a counterexample refutes."""

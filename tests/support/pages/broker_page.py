@@ -4,21 +4,16 @@ from pathlib import Path
 
 from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
-from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, ISSUES, issue_facts
+from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
 
 
 def function_rows():
-    """Yield the cells of each function."""
+    """Yield each file of the reference with the functions that it implements."""
+    by_file = {}
     for function in FUNCTIONS:
-        file = function.place().file
-        races = [f"`{scope}`" for scope in function.races()]
-        yield (
-            f"`{function.signature}`",
-            f"[{Path(file).name}](../../{file})",
-            ", ".join(rule.id for rule in function.spec_rules()),
-            ", ".join(races) or "none",
-            f"`{function.call.profile}`",
-        )
+        by_file.setdefault(function.place().file, []).append(f"`{function.signature}`")
+    for file, signatures in sorted(by_file.items()):
+        yield f"[{Path(file).name}](../../{file})", ", ".join(signatures)
 
 
 def statement_rows():
@@ -35,15 +30,6 @@ def statement_rows():
             )
 
 
-def issue_lines():
-    """Yield a section for each issue."""
-    for name in ISSUES:
-        yield f"\n## Malachi's issue {name}\n"
-        for label, text in issue_facts(name):
-            is_prose = text.endswith(".")
-            yield f"- **{label.capitalize()}:** {text if is_prose else f'`{text}`'}"
-
-
 def rows_text(rows):
     """Return the body of a Markdown table."""
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
@@ -53,7 +39,5 @@ def page():
     """Return the text of `docs/reference/broker-map.md`."""
     template = Path(__file__).with_name("broker-map.md.in").read_text("utf-8")
     return template.format(
-        functions=rows_text(function_rows()),
-        statements=rows_text(statement_rows()),
-        issues="\n".join(issue_lines()),
+        functions=rows_text(function_rows()), statements=rows_text(statement_rows())
     )

@@ -4,12 +4,10 @@ import re
 
 import pytest
 
-from malachi_model import FunctionError, check
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS
+from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.defects.seeding import model_with
-from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
@@ -23,21 +21,6 @@ def test_the_map_has_each_call_once_and_each_false_statement():
     assert all(each.place().file.startswith("reference/") for each in FUNCTIONS)
     assert all(function_named(each.signature) == each for each in FUNCTIONS)
     assert sum(len(each.false_statements()) for each in FUNCTIONS) == 14
-
-
-@pytest.mark.long_except(every=6)
-@pytest.mark.slow
-@pytest.mark.parametrize("function", [it for it in FUNCTIONS if it.races()], ids=lambda it: it.name)
-def test_each_listed_race_calls_its_function_in_the_mode_of_production(function):
-    rule = next(rule for rule, call in CALL_OF_RULE.items() if call is function.call)
-
-    def crash(*_given, **_named):
-        raise RuntimeError("was called")
-
-    for race in function.races():
-        assert scope_named(race).mode == "raft"
-        with pytest.raises(FunctionError, match="was called"):
-            check(race, rules={rule: crash})
 
 
 def test_a_function_with_another_arity_is_not_in_the_map():
