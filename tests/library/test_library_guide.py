@@ -81,23 +81,27 @@ def test_each_example_has_fewer_than_thirty_lines():
     assert max(len(code.splitlines()) for code, _ in EXAMPLES) < 30
 
 
+def names_with_an_entry(page):
+    return set(re.findall(r"^(?:## |- \[`[\w.]+\.)(\w+)", page, re.MULTILINE))
+
+
 def test_the_api_page_is_made_from_the_docstrings():
     written = (DOCS / "reference" / "python.md").read_text("utf-8")
 
     assert written == api_page.page(), (
         "python -m malachi_model.extensions.tools.pages.api_page > docs/reference/python.md"
     )
-    assert [name for name in malachi_model.__all__ if f"## {name}\n" not in written] == []
+    assert set(malachi_model.__all__) - names_with_an_entry(written) == set()
 
 
 def test_the_api_page_says_where_each_type_of_a_signature_is():
-    """Each capitalised name in a signature needs a heading or a place in the last list, unless
+    """Each capitalised name in a signature needs an entry or a place in the last list, unless
     it is Python's.
     """
     page = api_page.page()
     signatures = " ".join(re.findall(r"^(?:- )?`([^`]*)`", page, re.MULTILINE))
     used = set(re.findall(r"\b[A-Z][a-z]\w*", signatures))
-    explained = set(re.findall(r"^#+ (\w+)", page, re.MULTILINE))
+    explained = names_with_an_entry(page)
     explained |= set(re.findall(r"`(\w+)`", page.partition("\n## Other types\n")[2]))
 
     assert used - explained - {*dir(builtins), *dir(typing), "PathLike"} == set()

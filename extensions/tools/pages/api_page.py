@@ -25,9 +25,10 @@ INTRODUCTION = (
     "and each method's whole docstring. For examples, see [the guide](../guides/python.md).\n\n"
     "The main entry points are [`Broker`](#broker), [`Cluster`](#cluster), "
     "[`connect`](#connect), [`check`](#check) and [`reach`](#reach). "
-    "[The last list](#other-types) says where to find the types that have no section here. "
+    "[The last list](#other-types) says where to find the other types. "
     "A call with a wrong argument raises `TypeError` or `ValueError`, and changes nothing.\n"
 )
+GIVEN = "## Values that you are given\n\nEach name links to the file that describes its members.\n"
 RETURNED = {
     "Pending": "checker.library.requests",
     "InFlight": "extensions.target.library.cluster",
@@ -75,10 +76,7 @@ def page() -> str:
     for name, home in (malachi_model._HOMES | BASES).items():  # noqa: SLF001 - our own list
         if name not in RETURNED:
             lines += [f"## {name}\n", *_entry(_definition(name, home))]
-    lines.append("## Values that you are given\n")
-    for title, home in RETURNED.items():
-        name = title.partition(" ")[0]
-        lines += [f"### {title}\n", _brief_entry(name, home)]
+    lines += [GIVEN, *(_brief_entry(title, home) for title, home in RETURNED.items()), ""]
     lines += ["## Other types\n", *_other_types()]
     return "\n".join(lines).rstrip() + "\n"
 
@@ -168,8 +166,9 @@ def _entry(node: Definition) -> Iterator[str]:
         yield ""
 
 
-def _brief_entry(name: str, home: str) -> str:
-    """Return what a class is for, the names of its members, and a link to their definitions."""
+def _brief_entry(title: str, home: str) -> str:
+    """Return a list item with the names of a class's members, and a link to their definitions."""
+    name = title.partition(" ")[0]
     node = _definition(name, home)
     assert isinstance(node, ast.ClassDef)
     members = ", ".join(
@@ -178,7 +177,7 @@ def _brief_entry(name: str, home: str) -> str:
     )
     module = "malachi_model" if name in malachi_model.__all__ else f"malachi_model.{home}"
     link = f"[`{module}.{name}`](../../{home.replace('.', '/')}.py)"
-    return f"{_prose(ast.get_docstring(node))}\n\n{link} has {members}.\n"
+    return f"- {link}: {members}"
 
 
 def _members(node: ast.ClassDef) -> Iterator[str]:
