@@ -7,9 +7,9 @@ import json
 import sys
 from pathlib import Path, PurePath
 
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.source import changes
 from malachi_model.checker.conform.source.changes import Record, Source
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.reference.releases import RELEASES
 
 STORED = Path(__file__).parents[1] / "checker/generated/fingerprints.json"

@@ -15,8 +15,6 @@ from typing import NamedTuple
 
 from extensions.target.tests.support.target_chapter import derived_files
 from malachi_model.checker.machine.scopes.scope_types import SMALL_STATES
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import read_entries_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
@@ -24,6 +22,8 @@ from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.record import recorded_claims
+from malachi_model.checker.scope_files.scope_levels import Level
+from malachi_model.checker.scope_files.scopes_file import read_entries_of
 from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.output import write_file

@@ -40,11 +40,8 @@ from malachi_model.checker.check.campaigns import Campaign, campaigns_for
 from malachi_model.checker.check.edit_check import EditCheck
 from malachi_model.checker.check.searching import job_of, recorded_states
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import ClusterSampler, Tally
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.protocols.protocols import (
@@ -53,6 +50,9 @@ from malachi_model.checker.protocols.protocols import (
     Protocol,
     protocol_of,
 )
+from malachi_model.checker.rules.rules import RAFT, Rules, with_changes
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from bench.arguments import new_parser
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.engine.solving import smt_script
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED
 from malachi_model.checker.prove.repaired.proof import STEPS, prove_step, rules_with
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.versions.patching import code_patches, patched
 from malachi_model.reference.repair_table import REPAIRS
 from testbed.defects.blind_defects import text_with

@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
@@ -22,7 +23,6 @@ from malachi_model.checker.conform.frontend.scenarios.walks import walks
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from testbed.javascript_port import BLIND_TRIAL, patched_port_command
 
 LIMITS = Limits(start_ms=120_000, turn_ms=60_000)

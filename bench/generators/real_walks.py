@@ -7,6 +7,8 @@ from random import Random
 from typing import Any
 
 from bench.generators.walk_surroundings import Surroundings
+from malachi_model.checker.calls.calls import plain_options
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform import real_values
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf, outer_event
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -14,8 +16,6 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRON
 from malachi_model.checker.conform.frontend.scenarios.walks import POLICIES, VNODES
 from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls.calls import plain_options
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.spec.commands import CommitOffset
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (

@@ -27,6 +27,8 @@ from bench.generators.walk_moves import Mover, drawn_moves
 from bench.generators.walk_mutants import Killers, MutatedFrontend, frontend_mutants, survivors_of
 from bench.generators.walk_openings import cluster_scenarios, openings_of
 from bench.generators.walk_surroundings import TOPICS
+from malachi_model.checker.calls.calls import PROFILES, Mode
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
@@ -46,9 +48,7 @@ from malachi_model.checker.conform.frontend.scenarios.walks import (
     VNODES,
     profiles_of_walk,
 )
-from malachi_model.checker.model.malachi.calls.calls import PROFILES, Mode
-from malachi_model.checker.model.malachi.calls.environment import new_backend
-from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.extensions.tools.mutants.mutants import Mutant
 from malachi_model.reference import refreshing
 from malachi_model.reference.today import keep_unlisted_heads

@@ -14,14 +14,14 @@ from bench.generators.walk_surroundings import (
     draw_racks,
     draw_records,
 )
+from malachi_model.checker.calls.calls import plain_options
+from malachi_model.checker.calls.environment import Injected
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf
 from malachi_model.checker.conform.frontend.scenarios.arguments import draw_arguments
 from malachi_model.checker.conform.frontend.scenarios.random_values import GROUPS
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.conform.frontend.scenarios.walks import draw_read_fault
-from malachi_model.checker.model.malachi.calls.calls import plain_options
-from malachi_model.checker.model.malachi.calls.environment import Injected
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.reference import rolling
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.spec import commands, replies

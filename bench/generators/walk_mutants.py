@@ -18,20 +18,20 @@ from types import CodeType
 from typing import Any, NoReturn
 
 from malachi_model import reference
-from malachi_model.checker.conform.frontend.checking.behaviours import run_on_reference
-from malachi_model.checker.conform.frontend.playing.bench import Bench
-from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.stand_ins.serving import CrashError, reference_adapter
-from malachi_model.checker.conform.transport.channel import InProcess
-from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.calls import (
+from malachi_model.checker.calls.calls import (
     Answered,
     Arguments,
     Effects,
     Forwarder,
     Run,
 )
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.conform.frontend.checking.behaviours import run_on_reference
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.stand_ins.serving import CrashError, reference_adapter
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.extensions.tools.mutants.operators import Edit, Module, executed_nodes

@@ -7,6 +7,7 @@ which the commands and appends of the others come as steps from outside.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from malachi_model.checker.calls.environment import CommandEffect, ReplicateEffect
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, outer_event
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, scenario_of_case
@@ -15,7 +16,6 @@ from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
 from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.cases.transcripts import RecordingError
-from malachi_model.checker.model.malachi.calls.environment import CommandEffect, ReplicateEffect
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.parallel.campaign import ClusterSampler

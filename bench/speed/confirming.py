@@ -24,7 +24,7 @@ observer.with_hooks = lambda tree: tree
 observer.observed = lambda call, repeats: (call(), False)
 from malachi_model.checker.machine import hidden_state
 hidden_state.refusing_hidden_state = nullcontext
-from malachi_model.checker.library.confirmation import Confirmation
+from malachi_model.checker.overrides.confirmation import Confirmation
 Confirmation.__call__ = lambda *given: ()
 {CONFIRMED}"""
 

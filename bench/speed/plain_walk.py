@@ -7,8 +7,8 @@ from dataclasses import fields
 from operator import attrgetter
 from typing import Any, Self
 
-from malachi_model.checker.machine.model import machine_model
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.machine.searching.model import machine_model
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import State, Step, initial

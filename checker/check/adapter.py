@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.reach import negation_of
+from malachi_model.checker.check.reach_search import judge_witness, result_of
 from malachi_model.checker.check.request import PAST_BUGS, Request
 from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
@@ -21,10 +22,9 @@ from malachi_model.checker.conform.searching.search import AdapterSearch, Budget
 from malachi_model.checker.conform.searching.search import Result as BudgetResult
 from malachi_model.checker.conform.searching.selection import Selection, select
 from malachi_model.checker.conform.searching.shares import Audit
-from malachi_model.checker.library.reaching import judge_witness, result_of
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.processes import REQUEST

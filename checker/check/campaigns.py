@@ -10,8 +10,8 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.saving import OutFolder
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols.protocols import TODAY, Protocol, planned_protocol
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.shards import Shard
 

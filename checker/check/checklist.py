@@ -9,11 +9,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.plan import Results
-from malachi_model.checker.machine.moves import actions_without_effect
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.steps.moves import actions_without_effect
 from malachi_model.checker.model.common.own_design import own_items
-from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.protocols.protocols import all_protocols, protocol_of
 from malachi_model.checker.report.searches import blame
@@ -22,6 +21,7 @@ from malachi_model.checker.report.searches.search_verdicts import (
     recorded_mismatch,
     unfinished,
 )
+from malachi_model.checker.scope_files.name_parts import RUN, parse_name
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
@@ -37,7 +37,7 @@ from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 from malachi_model.reference.repair_table import REPAIRS
 
 if TYPE_CHECKING:
-    from malachi_model.checker.machine.own_code import OwnCode
+    from malachi_model.checker.machine.additions.own_code import OwnCode
 
 SELF_TEST = "the self-test"
 """The searches and runs that have to find each seeded defect and each known bug again."""

@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.library.rule_files import RuleFiles
 from malachi_model.checker.model.edits.cluster_watcher import NAMES
 from malachi_model.checker.model.edits.near_edit import Trial
+from malachi_model.checker.overrides.experimenting import TriedChange
+from malachi_model.checker.overrides.rule_files import RuleFiles
 from malachi_model.checker.protocols.protocols import Protocol
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import InternalError

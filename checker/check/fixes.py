@@ -10,6 +10,11 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from malachi_model.checker.bugs.bug_files import (
+    on_release,
+)
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.plan import advised_changes
 from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.check.judge import allows_a_pass
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
@@ -18,21 +23,12 @@ from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.check.summary import PAST_BUGS_LIMIT
 from malachi_model.checker.conform.frontend.results.fixed_bugs import changes_outside
 from malachi_model.checker.conform.searching import bug_budgets
-from malachi_model.checker.library.confirmation import Confirmation
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.bug_files import (
-    on_release,
-)
-from malachi_model.checker.machine.model import limit_of_liveness
+from malachi_model.checker.machine.counterexamples.transitions import harm_at_end
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.transitions import harm_at_end
+from malachi_model.checker.machine.searching.model import limit_of_liveness
 from malachi_model.checker.model.common.own_design import has_own_invariants
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import advised_changes
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     ADVICE,
@@ -51,6 +47,8 @@ from malachi_model.checker.model.scopes.fix_trial import (
 )
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.overrides.confirmation import Confirmation
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.protocols.protocols import protocol_of_release
 from malachi_model.checker.report.common.failures import broken_lines
@@ -61,6 +59,8 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
 from malachi_model.checker.report.malachi.exunit.node_tests import tested_changes
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
+from malachi_model.checker.rules.rules import Rules
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace, collector_paused
 from malachi_model.checker.support.exits import CommandError

@@ -9,8 +9,12 @@ from dataclasses import replace
 from malachi_model.checker.check import summary, table
 from malachi_model.checker.check.checklist import items_of, routine_omissions
 from malachi_model.checker.check.plan import Results
-from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.searching.model import (
+    ARRIVES,
+    ONLY_THE_MACHINE,
+    limit_of_liveness,
+)
 from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.protocols.protocols import (

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.check.plan import Job, Plan, Result
 from malachi_model.checker.check.searching import Searcher
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.machine.scopes.machine_scopes import (
     MACHINE,
@@ -17,6 +16,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
     with_change,
 )
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT
 from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED, TODAY, protocol_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.support.progress import METER

@@ -29,10 +29,10 @@ from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
     from malachi_model.checker.check.edit_check import EditCheck, EditRuns
-    from malachi_model.checker.library.confirmation import Confirmation
-    from malachi_model.checker.library.rule_files import RuleFiles
-    from malachi_model.checker.machine.experiments import Experiment
-    from malachi_model.checker.machine.own_code import OwnCode
+    from malachi_model.checker.machine.additions.own_code import OwnCode
+    from malachi_model.checker.machine.user_code.experiments import Experiment
+    from malachi_model.checker.overrides.confirmation import Confirmation
+    from malachi_model.checker.overrides.rule_files import RuleFiles
     from malachi_model.checker.report.malachi.bugs.expectations import (
         ExpectedSearch,
         RecordResult,

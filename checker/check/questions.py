@@ -12,15 +12,16 @@ from typing import Any
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import QUESTIONS, Request
 from malachi_model.checker.check.selected_scopes import require_machine
-from malachi_model.checker.library.confirmation import Confirmation
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
-from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
-from malachi_model.checker.machine.own_checks import OwnChecks
-from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.additions.optional_modules import (
+    built_in_invariants,
+    optional_modules,
+)
+from malachi_model.checker.machine.additions.own_checks import OwnChecks
 from malachi_model.checker.machine.scopes.machine_scopes import with_faults_anywhere
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.user_sources import CHECKS, OF_STATE, plain_check
+from malachi_model.checker.machine.settings.liveness import built_in_pairs, with_built_in
+from malachi_model.checker.machine.user_code.questions import as_invariant
+from malachi_model.checker.machine.user_code.user_sources import CHECKS, OF_STATE, plain_check
 from malachi_model.checker.model.scopes.added_invariants import (
     Condition,
     extended,
@@ -28,6 +29,8 @@ from malachi_model.checker.model.scopes.added_invariants import (
     with_leads_to,
 )
 from malachi_model.checker.model.scopes.users_code import with_users_code
+from malachi_model.checker.overrides.confirmation import Confirmation
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.search.chosen_invariants import model_without
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError

@@ -7,7 +7,7 @@ from itertools import product
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
-from malachi_model.checker.library.reaching import judge_witness, negated, result_of
+from malachi_model.checker.check.reach_search import judge_witness, negated, result_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
@@ -17,7 +17,7 @@ from malachi_model.checker.support.verdicts import Checklist, Item
 from malachi_model.checker.support.wording import listed
 
 if TYPE_CHECKING:
-    from malachi_model.checker.library.reaching import ReachResult
+    from malachi_model.checker.check.reach_search import ReachResult
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
     from malachi_model.checker.search.report import Trace
 

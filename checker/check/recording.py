@@ -9,7 +9,6 @@ from malachi_model.checker.check.checklist import short_name
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.counts import record_counts
 from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.protocols.protocols import (
@@ -17,6 +16,7 @@ from malachi_model.checker.protocols.protocols import (
     all_protocols,
 )
 from malachi_model.checker.registry import ADDED_PROTOCOLS, PROOFS, not_installed
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.checkouts import CHECKED, INSTALLED, working_copy
 from malachi_model.checker.support.exits import CommandError, Exit

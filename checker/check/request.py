@@ -6,7 +6,7 @@ from itertools import product
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.shards import Shard
 

@@ -14,14 +14,14 @@ from malachi_model.checker.check.edit_check import EditCheck, probe_text
 from malachi_model.checker.check.plan import Plan, Results
 from malachi_model.checker.check.questions import Questions
 from malachi_model.checker.check.request import WITH_EVERYWHERE
-from malachi_model.checker.library.rule_files import RuleFiles
-from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
+from malachi_model.checker.overrides.rule_files import RuleFiles
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.common.failures import wrap_sentence
 from malachi_model.checker.report.error_reports import error_report
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
 from malachi_model.checker.report.searches.failure_report import names_line
 from malachi_model.checker.report.searches.search_verdicts import difference_from_record
+from malachi_model.checker.rules.todays_rules import protocol_rules
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Item, Untested, the_protocol
 from malachi_model.checker.support.wording import listed, printable

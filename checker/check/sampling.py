@@ -6,9 +6,9 @@ from math import ceil
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.model.common.own_design import has_own_invariants
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols.protocols import Protocol, all_protocols
 from malachi_model.checker.registry import SMALL_MODELS
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS
 

@@ -11,12 +11,12 @@ from malachi_model.checker.check.campaigns import Campaigns
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.parallel.parallel_searches import Job as SearchJob
 from malachi_model.checker.model.parallel.parallel_searches import Searches, load_machine_code
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.report.searches.search_verdicts import with_milder_verdict
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model

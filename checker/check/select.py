@@ -16,10 +16,9 @@ from malachi_model.checker.check.sampling import needs_small_models, sampled
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher, search_options_for
 from malachi_model.checker.check.wider_faults import wider_fault_jobs
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT
 from malachi_model.checker.protocols.protocols import (
     Protocol,
     all_protocols,
@@ -28,6 +27,7 @@ from malachi_model.checker.protocols.protocols import (
     protocol_of_release,
 )
 from malachi_model.checker.registry import OPTIONS
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.report import making_lasting_objects
 from malachi_model.checker.support import checkouts
 from malachi_model.checker.support.exits import CommandError

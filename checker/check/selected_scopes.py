@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
@@ -18,9 +17,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
     why_left_out,
 )
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name, with_release
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
@@ -29,6 +26,9 @@ from malachi_model.checker.protocols.protocols import (
     all_protocols,
     protocol_of,
 )
+from malachi_model.checker.scope_files.name_parts import parse_name, with_release
+from malachi_model.checker.scope_files.scope_levels import Level
+from malachi_model.checker.scope_files.scopes_file import listed_entries, read_entries_of
 from malachi_model.checker.search.chosen_invariants import (
     invariant_names_of,
     model_without,
@@ -272,7 +272,7 @@ def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> 
         # Unlike `build`, this takes `segment_records=any`.
         known.update(*(invariant_names_of(it.build_with({})) for it in scopes if it.machine))
     if not known.issuperset(invariants):
-        from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
         known.update(all_invariants())
     if not known.issuperset(invariants):

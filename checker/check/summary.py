@@ -4,20 +4,20 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.malachi.invariants import UNLISTED
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.invariants import UNLISTED
 from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.protocols.protocols import TODAY, protocol_of
 from malachi_model.checker.report.common.failures import MOST
 from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
 from malachi_model.checker.report.searches.failure_report import names_line
 from malachi_model.checker.report.searches.search_verdicts import Searched, why_undetermined
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.repair_table import REPAIRS
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
+    from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
     from malachi_model.checker.report.malachi.bugs.expectations import ResultsByKind
 
 
@@ -55,7 +55,7 @@ def known_violations(searched: Searched, expected: ResultsByKind | None = None) 
 
 def bugs_causing(violations: Violations) -> list[ProtocolBug]:
     """Return the bugs that cause some of these violations, the most important first."""
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS  # noqa: PLC0415 - slow to import
 
     names = {name for _, name in violations}
     return [bug for bug in PROTOCOL_BUGS if names & {bug.name, *bug.variants}]
@@ -149,7 +149,7 @@ def next_command_lines(searched: Searched, expected: ResultsByKind | None) -> It
     violations = known_violations(searched, expected)
     if not violations:
         return
-    from malachi_model.checker.model.malachi.bugs.bugs import BUGS, OPEN_BUGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.bugs.bugs import BUGS, OPEN_BUGS  # noqa: PLC0415 - slow to import
 
     heading = f"The {len(OPEN_BUGS)} known bugs of Malachi:"
     outside = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.no_run)

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.check import summary
 from malachi_model.checker.check.plan import Results
+from malachi_model.checker.invariants import UNLISTED
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
     REPAIRED,
@@ -147,7 +147,7 @@ def _loss_result(
     # A sample meets too few of them for the count to mean anything.
     if protocol != TODAY or results.plan.left_out.scopes or results.plan.left_out.runs:
         return "loses records: known bugs, none new"
-    from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.bugs.bugs import OPEN_BUGS  # noqa: PLC0415 - slow to import
 
     reproduced = OPEN_BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
     modelled = sum(not bug.no_run for bug in OPEN_BUGS.values())

@@ -144,7 +144,7 @@ def _warning_lines(results: Results) -> Iterator[str]:
     """Yield any warning against recording the numbers that have changed."""
     is_resized = any(search_verdicts.size_mismatch(*each) for each in results.reports)
     if is_resized:
-        from malachi_model.checker.model.malachi.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
 
         yield from unread_field_lines()
     elif not any(count_problem(*each, is_resized=False) for each in results.reports):

@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 from malachi_model.checker.check.plan import Result
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.searching import Search
-from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import Experiment
 from malachi_model.checker.report.common.failures import wrap_sentence
 from malachi_model.checker.report.searches.search_verdicts import unfinished
 from malachi_model.checker.search.report import Limits, Report, Trace

@@ -46,7 +46,7 @@ def print_all_commands(context: click.Context, _option: click.Parameter, is_aske
 
 PLACES = {
     **{name: f"core.{name}:{name}" for name in ("check", "defects", "findings", "scopes")},
-    "explain": "tools.explain:explain",
+    "explain": "core.explain:explain",
     "simulate": "core.simulate:simulate_command",
     "judge": "core.judge:judge",
     "spec": "core.spec:spec_command",

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     reference_adapter,
     serve_process,
 )
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 from malachi_model.checker.support.wording import DataFileError

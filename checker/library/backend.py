@@ -4,11 +4,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Protocol
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.environment import MODES, Environment
 from malachi_model.checker.library import arguments
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.environment import MODES, Environment
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, merged, single
 from malachi_model.spec.commands import Command, DeleteTopic, ExtractTopic

@@ -8,8 +8,8 @@ from malachi_model.checker.library import arguments
 from malachi_model.checker.library.backend import Backend
 from malachi_model.checker.library.broker_repairs import repairs_for
 from malachi_model.checker.library.requests import RequestError
-from malachi_model.checker.library.result_types import fits, wrong_field, wrong_result
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
+from malachi_model.checker.overrides.result_types import fits, wrong_field, wrong_result
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.reference import frontend, placing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, CommandFun, Frontend

@@ -3,10 +3,10 @@
 import warnings
 from collections.abc import Iterable
 
+from malachi_model.checker.calls.calls import CALL_OF_RULE
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.bug_names import repairs_of_bug
-from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.reference.repair_table import REPAIRS
 
 OF_COMMAND_FUN = frozenset({"command", "bring"})

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 def repairs_of_bug(name: str) -> Sequence[str] | None:
     """Return the repairs of the bug with this name, or None if there is no such."""
-    from malachi_model.checker.model.malachi.bugs import bugs  # noqa: PLC0415 - only errors need it
+    from malachi_model.checker.bugs import bugs  # noqa: PLC0415 - only errors need it
 
     known = {each.name: each.repairs for each in bugs.BUGS.values()}
     known.update((each.name, each.repairs) for each in bugs.RANKED_PROTOCOL_BUGS)

@@ -13,15 +13,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.registry import ADDED_PROTOCOLS
 from malachi_model.checker.report.common.played_defects import (
     PlayedDefect,
     Titled,
 )
 from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
+from malachi_model.checker.rules.repairs import protocol_adjective
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.exits import CommandError
@@ -348,7 +348,7 @@ def protocol_of_release(release: Release) -> Protocol:
 @cache
 def planned_protocol() -> Protocol:
     """Return the oldest release with all fixes of our model. It has only random runs."""
-    from malachi_model.checker.model.malachi.bugs.repair_order import PLANNED_CHANGES
+    from malachi_model.checker.bugs.repair_order import PLANNED_CHANGES
 
     return _OfCalls(
         name="planned",

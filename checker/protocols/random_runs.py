@@ -14,7 +14,6 @@ from typing import Any, ClassVar, NamedTuple
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.scopes.name_parts import RUN
 from malachi_model.checker.model.malachi.scopes.naming import (
     changed_settings,
     name_of_run,
@@ -30,6 +29,7 @@ from malachi_model.checker.report.malachi.runs.counterexamples import (
 )
 from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
 from malachi_model.checker.report.searches import blame, failure_report
+from malachi_model.checker.scope_files.name_parts import RUN
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.errors import InternalError

@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.prove.engine.edited_branches import (
     EXERCISED,
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.engine.implication import (
 )
 from malachi_model.checker.prove.engine.solving import Hearer, QueryWriter
 from malachi_model.checker.prove.repaired.proof import REPLICAS, prove_step, rules_with
+from malachi_model.checker.rules.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.errors import RuleError

@@ -15,10 +15,10 @@ from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import partial
 
+from malachi_model.checker.invariants.of_harm import INVARIANTS, broken_invariants
 from malachi_model.checker.machine.scopes.scope_types import SMALL_STATES, Scope
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
 from malachi_model.checker.model.scopes.excused_runs import is_widened
 from malachi_model.checker.report.common.narrators import Narrator, Replay, narrator_of

@@ -16,8 +16,8 @@ PROGRAM_FOLDERS = ("checker", *EXTENDING)
 NO_SOURCE = frozenset({"__pycache__", "tests", "docs"})
 """The folders in a source root on which no verdict depends."""
 SCOPED = (
-    *(f"checker/model/malachi/{each}" for each in ("scopes", "defects")),
-    *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
+    *(f"checker/{each}" for each in ("bugs", "defects")),
+    *(f"checker/model/malachi/{it}" for it in ("scopes", "defects", "counterexamples", "fixes")),
     "checker/machine/scopes",
     "checker/model/scopes",
     *(f"extensions/archive/{each}" for each in ("mechanisms", "scopes", "assumptions")),
@@ -29,7 +29,12 @@ MACHINE = "reference/machine/"
 """The state machine. It calls the rules, and only its own scopes call it."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
-CHECKED = ("spec", "reference", "checker/machine", "checker/model", "checker/generated", *EXTENDING)
+JUDGING = (
+    *(f"checker/{each}" for each in ("json_codecs", "rules", "calls", "invariants", "bugs")),
+    *(f"checker/{each}" for each in ("defects", "scope_files", "machine", "model")),
+)
+"""The folders of the checker that connect the rules to a search, or judge what they do."""
+CHECKED = ("spec", "reference", *JUDGING, "checker/generated", *EXTENDING)
 """The source folders on which a verdict about the protocol depends."""
 FROZEN = "extensions/target/released"
 """The folder with the archive of each earlier revision of the target protocol."""

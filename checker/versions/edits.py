@@ -20,7 +20,7 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.support.checkouts import EXTENDING, module_name
+from malachi_model.checker.support.checkouts import EXTENDING, JUDGING, module_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.bases import Base, bases, git
@@ -33,13 +33,7 @@ from malachi_model.checker.versions.own_rules import OWN
 from malachi_model.checker.versions.patching import RULES, Patch, patched, register_cache, replaced
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
-UNRECORDED = (
-    "spec/*.py",
-    "checker/machine/*.py",
-    "checker/model/*.py",
-    *(f"{root}/*.py" for root in EXTENDING),
-    ":!*/tests/*",
-)
+UNRECORDED = (*(f"{folder}/*.py" for folder in ("spec", *JUDGING, *EXTENDING)), ":!*/tests/*")
 """The files that are compared with a commit, as patterns of git: `*` also matches folders."""
 MOST = 4
 """The most edits that a sentence names."""

@@ -41,7 +41,8 @@ MALACHI_INVARIANTS = InvariantFiles(
     (
         "spec/laws",
         "checker/model/malachi/guarantees",
-        "checker/model/malachi/invariants",
+        "checker/invariants",
+        "checker/defects",
         "checker/model/malachi/defects",
     ),
 )

@@ -19,7 +19,7 @@ def _unchanged(rules: Any) -> Any:  # noqa: ANN401 - the models define `Rules`
 
 @dataclass
 class OwnRules:
-    """What is in force. `library/rule_files.py` patches the attributes."""
+    """What is in force. `overrides/rule_files.py` patches the attributes."""
 
     files: tuple[str, ...] = ()
     edits: tuple[Any, ...] = ()

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import orjson
 
-from malachi_model.checker.judging.inputs import BY_FORMAT, NAMED_FORMAT, Input, Kind
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
+from malachi_model.checker.judge.inputs import BY_FORMAT, NAMED_FORMAT, Input, Kind
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches
 from malachi_model.extensions.observe.histories import formats, history_files

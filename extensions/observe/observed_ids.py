@@ -1,6 +1,6 @@
 """Describes the ids of event logs and client histories for `explain`."""
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.report.lookup.catalogues import (
     Catalogue,
     Facts,

@@ -2,8 +2,8 @@
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.extensions.archive.scopes.naming import kind_named
 
 

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from itertools import count
 
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.drawing import Drawer
 from malachi_model.checker.model.malachi.random.mixes import draw_cluster
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.reference.repair_table import REPAIRS
 

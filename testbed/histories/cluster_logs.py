@@ -10,9 +10,9 @@ from math import inf
 from random import Random
 from typing import Any
 
+from malachi_model.checker.calls.environment import ReplicateEffect
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
-from malachi_model.checker.model.common.terms import to_json_line
-from malachi_model.checker.model.malachi.calls.environment import ReplicateEffect
+from malachi_model.checker.json_codecs.terms import to_json_line
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.extensions.observe.histories import native

@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.environment import ANSWERS, CommandAnswer
+from malachi_model.checker.calls.events import Callbacks, Event
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     Transition,
     decode_transition,
     transition_of,
 )
 from malachi_model.checker.conform.transport.messages import load_message
-from malachi_model.checker.model.common.terms import MalformedError, to_json_bytes
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.environment import ANSWERS, CommandAnswer
-from malachi_model.checker.model.malachi.calls.events import Callbacks, Event
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.json_codecs.terms import MalformedError, to_json_bytes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import raise_counter
 from malachi_model.reference.rolling import raise_sequence

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS, EFFECTS
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
+from malachi_model.checker.calls.calls import CALLS, EFFECTS
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.extensions.archive.prove.start_states import any_run
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends

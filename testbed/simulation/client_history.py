@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.json_codecs.wire_codecs import key_text
 from malachi_model.checker.model.malachi.cluster.state import range_named
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact

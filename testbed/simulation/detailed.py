@@ -7,10 +7,9 @@ is the implementation that runs a frontend.
 
 from collections.abc import Sequence
 
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.malachi.calls.environment import with_plane
-from malachi_model.checker.model.malachi.calls.events import Callbacks
-from malachi_model.checker.model.malachi.calls.rules import Function, with_changes
+from malachi_model.checker.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.calls.environment import with_plane
+from malachi_model.checker.calls.events import Callbacks
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
@@ -19,6 +18,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Happening,
     Replied,
 )
+from malachi_model.checker.rules.rules import Function, with_changes
 from malachi_model.reference import vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend

@@ -10,12 +10,12 @@ from collections.abc import Collection, Iterator
 from typing import Any
 from zlib import crc32
 
+from malachi_model.checker.calls import environment, recorded_calls
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.environment import CommandAnswer
+from malachi_model.checker.calls.recorded_calls import ARGUMENTS, write_reply
+from malachi_model.checker.calls.recording_codecs import SEGMENT, codec_for
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls import environment, recorded_calls
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.environment import CommandAnswer
-from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS, write_reply
-from malachi_model.checker.model.malachi.calls.recording_codecs import SEGMENT, codec_for
 from malachi_model.checker.model.malachi.cluster.state import BITS, POLICIES
 from malachi_model.extensions.observe.logs.calls.continuity import COUNTED, SETS
 from malachi_model.extensions.observe.logs.calls.effects import POLICY

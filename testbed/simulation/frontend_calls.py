@@ -9,6 +9,11 @@ is a *mismatch* if it fits none of them.
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import CALLS, Answered, Arguments, Kind
+from malachi_model.checker.calls.environment import Effect
+from malachi_model.checker.calls.events import Callbacks
+from malachi_model.checker.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     PredictionEffects,
@@ -19,15 +24,10 @@ from malachi_model.checker.conform.frontend.checking.steps import EPOCH
 from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
 from malachi_model.checker.conform.frontend.stand_ins.serving import frontend_in_state
 from malachi_model.checker.conform.transport.reported_state import BLANK, state_of
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import CALLS, Answered, Arguments, Kind
-from malachi_model.checker.model.malachi.calls.environment import Effect
-from malachi_model.checker.model.malachi.calls.events import Callbacks
-from malachi_model.checker.model.malachi.calls.rules import Rules, view_with_own_command
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.state import POLICIES
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Replied
+from malachi_model.checker.rules.rules import Rules, view_with_own_command
 from malachi_model.checker.support.differences import differences
 from malachi_model.extensions.observe.logs.calls import logged_calls
 from malachi_model.extensions.observe.logs.calls.logged_calls import (

@@ -9,6 +9,15 @@ from collections.abc import Collection, Mapping
 from functools import cache
 from typing import Any, NamedTuple, Protocol
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import (
+    CommandAnswer,
+    Environment,
+    Installed,
+)
+from malachi_model.checker.calls.operations import OPERATIONS, operations_of
+from malachi_model.checker.calls.wire_values import LoggedView
 from malachi_model.checker.conform.frontend.checking.session import BROKERS as BROKER_LIST
 from malachi_model.checker.conform.frontend.checking.session import KEY, POSITION, SEGMENT, SIZE
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
@@ -24,18 +33,9 @@ from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Capabilities, Message
 from malachi_model.checker.conform.transport.reported_state import BLANK, PARTS, State
-from malachi_model.checker.model.common.terms import MalformedError, Term, field
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import (
-    CommandAnswer,
-    Environment,
-    Installed,
-)
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operations_of
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
-from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, field
+from malachi_model.checker.rules.repairs import OF_PLANE
+from malachi_model.checker.rules.rules import RAFT
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.variants import add_repairs

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.calls.events import Event
+from malachi_model.checker.invariants.run_checker import RunChecker
+from malachi_model.checker.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.cluster.steps.events import ABORTED
-from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
-from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.spec.premises import clause_cited, in_words
 from testbed.simulation.implementations import Member
 from testbed.simulation.run_types import ClientHarm, SeedRun

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import Backend, Effect
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.violations import Violation

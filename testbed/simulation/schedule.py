@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.calls.calls import Mode
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice

@@ -16,12 +16,14 @@ from functools import partial
 from itertools import count
 from typing import NamedTuple
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.calls.environment import new_backend
+from malachi_model.checker.calls.events import Callbacks, run_call
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.malachi.calls.environment import new_backend
-from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
-from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE, Rules
+from malachi_model.checker.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.invariants.of_harm import INVARIANTS
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.monitors import FOR_DURABILITY, Monitors
@@ -43,16 +45,15 @@ from malachi_model.checker.model.malachi.guarantees.facts import (
     Checked,
     Consuming,
     Fact,
+    repair_verdicts,
 )
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
 from malachi_model.checker.model.malachi.guarantees.notes import bugs_in
 from malachi_model.checker.model.malachi.guarantees.violations import Violation, violations_of
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.player import ObservedCluster
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
+from malachi_model.checker.rules.rules import RAFT, REFERENCE, Rules
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.variants import add_repairs

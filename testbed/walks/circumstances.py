@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterator, Mapping
 from functools import cache
 from itertools import pairwise
 
-from malachi_model.checker.model.common.wire_codecs import Memoized
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of

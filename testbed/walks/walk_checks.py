@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from dataclasses import replace
 from random import Random
 
+from malachi_model.checker.calls.environment import ReadEffect
 from malachi_model.checker.conform.frontend.scenarios.random_values import Walker
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.calls.environment import ReadEffect
 from malachi_model.spec.replies import Records
 from testbed.checkouts import ROOT
 from testbed.walks.conditions import OF_FRONTEND, places_in, watching

@@ -6,6 +6,9 @@ from math import sqrt
 from random import Random
 from typing import NamedTuple, Self
 
+from malachi_model.checker.calls.calls import PROFILES
+from malachi_model.checker.calls.environment import Backend
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     Behaviour,
     CallInput,
@@ -16,10 +19,7 @@ from malachi_model.checker.conform.frontend.scenarios.random_values import Walke
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import RangeId
 from testbed.walks.conditions import Visit

@@ -10,10 +10,10 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.exits import Exit

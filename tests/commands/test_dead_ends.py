@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.support.exits import Exit
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/reproduce-an-incident.md"

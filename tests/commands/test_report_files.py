@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.check import ci_reports, selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support import output
 from malachi_model.checker.support.ci_formats import (

@@ -12,7 +12,7 @@ from inspect import signature
 import pytest
 
 from malachi_model import Backend, Broker, Record, RequestError
-from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
+from malachi_model.checker.traceability.broker_map import FUNCTIONS
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.commands import CreateTopic, DeleteTopic, SealTopic, SetSegmentReplicas
 from malachi_model.spec.replies import Appended, Failed, Records, Sealed

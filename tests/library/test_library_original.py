@@ -5,9 +5,9 @@ from inspect import unwrap
 import pytest
 
 from malachi_model import FunctionError, check, reach
-from malachi_model.checker.library.replacing import with_own_rules
-from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.overrides.replacing import with_own_rules
+from malachi_model.checker.rules.rules import RAFT
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.checker.versions.evidence import gathering, note
 from malachi_model.reference import producing, reading, rolling, today
 from malachi_model.reference.frontend import open as open_frontend

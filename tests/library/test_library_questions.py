@@ -8,8 +8,8 @@ import pytest
 
 from malachi_model import FunctionError, check, reach
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.machine import passes
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
+from malachi_model.checker.machine.searching import passes
 from malachi_model.reference import rolling
 from malachi_model.reference.machine import actions, invariants
 from tests.support.machine.plain_walk import walk

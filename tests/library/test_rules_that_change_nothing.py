@@ -10,13 +10,13 @@ import pytest
 
 from malachi_model.checker.check.searching import job_of, recorded_states
 from malachi_model.checker.check.selected_scopes import scopes_named, with_protocol
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.library.replacing import ALL_RULES
-from malachi_model.checker.library.rule_files import RuleFiles
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.parallel.campaign import Tally
+from malachi_model.checker.overrides.experimenting import TriedChange
+from malachi_model.checker.overrides.replacing import ALL_RULES
+from malachi_model.checker.overrides.rule_files import RuleFiles
 from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED, TODAY
 from malachi_model.checker.report.searches.search_json import as_json
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.report import with_evidence
 from malachi_model.checker.versions.evidence import gathering
 from tests.support.harness.sharing import shared

@@ -12,12 +12,12 @@ import pytest
 import malachi_model
 from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine import lists
-from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.scopes import machine_harms
 from malachi_model.checker.machine.scopes.machine_scopes import with_change
+from malachi_model.checker.machine.steps import lists
+from malachi_model.checker.machine.steps.moves import start_in
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture

@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.machine.connections import arrives_at_once, link_of
-from malachi_model.checker.machine.labels import call_text
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
+from malachi_model.checker.machine.settings.connections import arrives_at_once, link_of
+from malachi_model.checker.machine.steps.labels import call_text
 from malachi_model.reference.machine import actions
 
 

@@ -5,7 +5,7 @@ import pytest
 from malachi_model import check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
-from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.rules.rules import RAFT
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import initial

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.steps.moves import start_in
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.optional.manual_seal import lose_followers

@@ -10,9 +10,9 @@ import malachi_model
 from malachi_model.checker.check import select, selected_scopes, walks, wider_faults
 from malachi_model.checker.check.plan import Result
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.machine.budgets import BUDGETED, CONSTANTS
-from malachi_model.checker.machine.moves import start_in
-from malachi_model.checker.machine.usages import usages
+from malachi_model.checker.machine.settings.budgets import BUDGETED, CONSTANTS
+from malachi_model.checker.machine.settings.usages import usages
+from malachi_model.checker.machine.steps.moves import start_in
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants, optional

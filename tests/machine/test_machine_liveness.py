@@ -8,14 +8,14 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.machine import traced_graph
-from malachi_model.checker.machine.budgets import ANY, BUDGETED, has_to_end
-from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
-from malachi_model.checker.machine.optional_modules import optional_modules
+from malachi_model.checker.machine.additions.optional_modules import optional_modules
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.machine.searching import traced_graph
+from malachi_model.checker.machine.settings.budgets import ANY, BUDGETED, has_to_end
+from malachi_model.checker.machine.settings.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.model.scopes.added_invariants import with_leads_to, with_own_invariants
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants

@@ -4,13 +4,13 @@ import random
 
 import pytest
 
+from malachi_model.checker.machine.counterexamples.transitions import run_of
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.scopes.machine_scopes import rules_of
-from malachi_model.checker.machine.transitions import run_of
-from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import broken_budgets
+from malachi_model.checker.rules.rules import RAFT
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import initial

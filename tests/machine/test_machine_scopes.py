@@ -9,19 +9,19 @@ from typing import get_args, get_type_hints
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.check.selected_scopes import scopes_named, with_repairs
-from malachi_model.checker.machine.budgets import ANY
-from malachi_model.checker.machine.moves import harm_in
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
-from malachi_model.checker.machine.variables import values_of
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.machine.settings.budgets import ANY
+from malachi_model.checker.machine.steps.moves import harm_in
+from malachi_model.checker.machine.steps.variables import values_of
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, broken_budgets
+from malachi_model.checker.rules.rules import RAFT, with_changes
+from malachi_model.checker.rules.todays_rules import todays_rules_with
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.reference import rolling

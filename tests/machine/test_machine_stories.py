@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.calls.calls import CALL_OF_RULE
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes.machine_scopes import model_of
-from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
-from malachi_model.checker.tools.traceability.machine_stories import all_stories, stories_about
+from malachi_model.checker.traceability.broker_map import FUNCTIONS
+from malachi_model.checker.traceability.machine_stories import all_stories, stories_about
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import initial
 from malachi_model.spec.clauses import page

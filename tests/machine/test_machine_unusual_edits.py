@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.machine import plumbing
+from malachi_model.checker.machine.steps import plumbing
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference import calling
 from tests.support.machine.comparing import compared, searched

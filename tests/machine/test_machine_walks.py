@@ -7,12 +7,12 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.machine.budgets import CONSTANTS
 from malachi_model.checker.machine.scopes import machine_harms, machine_walks
 from malachi_model.checker.machine.scopes.comparing import Change, Log
 from malachi_model.checker.machine.scopes.contracts import broken_contracts
-from malachi_model.checker.machine.walk_plans import all_kinds
-from malachi_model.checker.machine.walks import Walker
+from malachi_model.checker.machine.settings.budgets import CONSTANTS
+from malachi_model.checker.machine.walking.walk_plans import all_kinds
+from malachi_model.checker.machine.walking.walks import Walker
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture

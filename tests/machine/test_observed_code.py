@@ -14,8 +14,8 @@ from typing import NamedTuple
 import pytest
 
 import malachi_model
-from malachi_model.checker.machine import tracer
-from malachi_model.checker.machine.value_keys import ValueKeys
+from malachi_model.checker.machine.searching import tracer
+from malachi_model.checker.machine.searching.value_keys import ValueKeys
 from malachi_model.checker.search.compiled import tree_tables
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine.state import ROOT

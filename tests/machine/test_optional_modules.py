@@ -7,18 +7,21 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.bugs.bug_files import last_release_with
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.machine.bug_files import last_release_with
-from malachi_model.checker.machine.moves import start_in
-from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
+from malachi_model.checker.findings.budgets import budget_showing
+from malachi_model.checker.machine.additions.optional_modules import (
+    built_in_invariants,
+    optional_modules,
+)
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
-from malachi_model.checker.model.common.scopes_file import listed_entries
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.machine.steps.moves import start_in
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
+from malachi_model.checker.rules.rules import with_changes
+from malachi_model.checker.scope_files.scopes_file import listed_entries
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.optional import groups
 from malachi_model.reference.machine.optional.requests import close, write

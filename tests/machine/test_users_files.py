@@ -44,6 +44,12 @@ def test_files_in_two_folders_get_their_own_neighbours(check, line):
     assert (code, "violates strict" in printed) == (Exit.BROKEN, True)
 
 
+def test_the_file_of_a_saved_case_may_import_the_rules_from_their_earlier_module(check):
+    source = f"from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules\n{TRUE}"
+
+    assert check(f"{ONE} --invariant a.py", a_py=source)[0] == Exit.OK
+
+
 def test_a_neighbour_hides_no_standard_module(check):
     source = f"import json\nassert json.dumps\n{TRUE}"
 

@@ -37,11 +37,6 @@ def dotted(path: Path) -> str:
 KNOWN = {dotted(path) for path in modules()}
 
 
-def layer_of(name: str) -> str:
-    """A module's name, but with `machine/scopes/` where it is in the order: among the models."""
-    return name.replace("checker.machine.scopes", "checker.model.machine_scopes")
-
-
 def statements_in(node: ast.AST):
     """Yield the statements below a node. Unlike `ast.walk`, it spends no time on expressions."""
     for block in ("body", "orelse", "finalbody", "handlers", "cases"):
@@ -88,7 +83,7 @@ def is_in(name: str, package: str) -> bool:
         ("reference", ("spec.laws", "checker", "extensions")),
         ("checker.search", ("spec", "reference", "checker.model")),
         ("checker.machine", ("checker.model", "extensions")),
-        ("checker.model.malachi.calls.rules", ("checker",)),
+        ("checker.rules.rules", ("checker",)),
         ("checker.model.malachi", ("extensions.target.model", "reference.target")),
         ("extensions.target.model", ("checker.model.malachi", "spec.laws")),
         ("checker.model.common", ("reference", "spec.laws")),
@@ -96,7 +91,7 @@ def is_in(name: str, package: str) -> bool:
     ids=["spec", "reference", "search", "machine", "rules", "malachi", "target", "common"],
 )
 def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> None:
-    inside = [path for path in modules() if is_in(layer_of(dotted(path)), package)]
+    inside = [path for path in modules() if is_in(dotted(path), package)]
     # A user's invariants are about the messages of the target.
     inside = [path for path in inside if dotted(path) != "spec.own_invariants"]
 
@@ -104,7 +99,7 @@ def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> Non
         (name_of(path), name)
         for path in inside
         for name in imports(path)
-        if any(is_in(layer_of(name), each) for each in banned)
+        if any(is_in(name, each) for each in banned)
     ]
 
     assert {package, *banned} <= KNOWN
@@ -137,7 +132,7 @@ def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
     """The folders at which two modules' paths part: `a/b` and `a/c` for a/b/d/x.py and a/c/y.py."""
     # The registry lies below all folders, and `__main__.py` beside it above them.
     folders = [path if dotted(path) == REGISTRY else path.parent for path in (one, other)]
-    folders = [ROOT / layer_of(dotted(it)).replace(".", "/") for it in folders]
+    folders = [ROOT / dotted(it).replace(".", "/") for it in folders]
     depth = len(Path(os.path.commonpath(folders)).parts) + 1
     return tuple(name_of(Path(*folder.parts[:depth])) for folder in folders)
 
@@ -261,7 +256,10 @@ def test_the_checker_has_no_further_tracer_or_loader(pattern, expected) -> None:
     assert found == {f"checker/{it}" for it in expected}, "see docs/maintainers/mechanisms.md"
 
 
-BASE = ("generated", "support", "versions", "search", "machine", "model", "report")
+TABLES = (
+    *("checker", "checker.machine", "checker.model", "checker.model.malachi"),
+    "extensions.target.model",
+)
 
 
 def allowed(table: int) -> dict[str, set[str]]:
@@ -270,16 +268,16 @@ def allowed(table: int) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for line in re.findall(r"(?m)(?:^\| `.*\n)+", section)[table].splitlines():
         folders, _, others = line.strip("|").split("|")
-        names = re.findall(r"(\w+)/`", folders.replace("../machine/scopes", "machine_scopes"))
+        names = re.findall(r"(\w+)/`", folders)
         above = set(found) if "all of the above" in others else set()
-        base = {"spec", "reference", *BASE} if "the base" in others else set()
+        base = found["report"] if "the base" in others else set()
         found |= {name: {*names, *above, *base, *others.split("`")[1::2]} for name in names}
     return found
 
 
 @pytest.mark.parametrize(
     ("table", "inside"),
-    [*enumerate(["checker", "checker.model", "checker.model.malachi", "extensions.target.model"])],
+    [*enumerate(TABLES)],
 )
 def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
     """The page has one table for the subfolders of each of these packages, in this order.
@@ -289,9 +287,9 @@ def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
     may, found = allowed(table), set()
 
     for path in modules():
-        folder = layer_of(dotted(path)).removeprefix(f"{inside}.").split(".")[0]
+        folder = dotted(path).removeprefix(f"{inside}.").split(".")[0]
         for name in imports(path) if folder in may else ():
-            other = layer_of(name).removeprefix(f"{inside}.").split(".")[0]
+            other = name.removeprefix(f"{inside}.").split(".")[0]
             if other in may and other not in may[folder]:
                 found.add((folder, name, name_of(path)))
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import OPEN_BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.check.summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.support.exits import Exit

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.unread_fields import names_read
+from malachi_model.checker.calls.unread_fields import names_read
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from tests import record
 from tests.record import ROOT, RefusedError, figures, record_figures, with_states

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.plan import FIX_ORDER
 from malachi_model.checker.commands.conform.small_commands import WORKFLOW
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.skeletons import CONFIG
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.reference.releases import OLDEST

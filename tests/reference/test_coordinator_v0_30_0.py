@@ -5,10 +5,10 @@ A failover `STALLS`: it fences both followers of s0, and never sends its seal.
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.rules.todays_rules import protocol_rules
 from malachi_model.reference import calling, vnodes
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.releases.v0_30_0 import coordinator

@@ -5,7 +5,7 @@ Each test has one frontend with a journal. Another party changes the control pla
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
+from malachi_model.checker.rules.todays_rules import protocol_rules
 from malachi_model.reference import frontend, vnodes
 from malachi_model.reference.releases.v0_30_0.opening import TOO_FEW_REPLICAS
 from malachi_model.spec.commands import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.todays_rules import (
+from malachi_model.checker.rules.todays_rules import (
     protocol_rules,
     todays_rules_with,
 )

@@ -10,10 +10,10 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.rules.rules import RAFT
 from malachi_model.reference import calling, ranges, reading, refreshing, repairs, rolling, today
 from malachi_model.reference.local_fixes import accept_the_active_start
 from malachi_model.reference.variants import with_todays_behaviour

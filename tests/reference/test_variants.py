@@ -2,10 +2,10 @@
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.scopes.naming import rules_of
+from malachi_model.checker.rules.repairs import with_dependencies
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.reference.repair_table import COMMANDING, REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.spec.replies import Ok

@@ -10,8 +10,9 @@ import networkx as nx
 import pytest
 from playwright.sync_api import sync_playwright
 
-from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.bugs.today import status_of
+from malachi_model.checker.bugs.bugs import RANKED_PROTOCOL_BUGS
+from malachi_model.checker.bugs.today import status_of
+from malachi_model.checker.explain.by_name import explanation_of
 from malachi_model.checker.report.malachi.bugs.stories import Story, initial_fields, stories
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     SequenceDiagram,
@@ -19,7 +20,6 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.tools.explain.by_name import explanation_of
 from malachi_model.extensions.tools.pages.diagrams import (
     GraphDrawing,
     draw_arrows,

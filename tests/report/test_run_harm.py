@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.invariants.of_harm import broken_invariants
 from malachi_model.checker.model.malachi.cluster.state import record_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.answer_harm import READINGS, describe_answer

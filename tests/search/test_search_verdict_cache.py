@@ -31,6 +31,7 @@ from malachi_model.checker.search.verdict_cache import (
     read_verdict,
     write_verdict,
 )
+from malachi_model.checker.support.checkouts import JUDGING
 from malachi_model.checker.support.processes import map_in_workers
 
 ROOT = Path(__file__).parents[2]
@@ -403,7 +404,7 @@ def files_in_the_key(runner):
 def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others):
     parts = {each.relative_to(ROOT).parts[1] for each in files_in_the_key(runner)}
 
-    needed = {"search", "machine", "model", *others}
+    needed = {"search", *(it.removeprefix("checker/") for it in JUDGING), *others}
     at_top = {"__init__.py", "registry.py"}
     assert (
         needed <= parts <= {*needed, *at_top, "support", "versions", "report", "target", "archive"}
@@ -452,7 +453,7 @@ def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
         "spec",
         "reference",
         "checker/search",
-        "checker/model",
+        *JUDGING,
         "checker/prove",
         *of_target,
     ):

@@ -9,6 +9,8 @@ import re
 
 import pytest
 
+from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -17,12 +19,10 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.model import Model

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE
+from malachi_model.checker.rules.first_topic import RANGE
 from malachi_model.spec.laws import reading
 from malachi_model.spec.truth import Passage, Passed
 from malachi_model.spec.vocabulary import (

@@ -7,8 +7,8 @@ from itertools import product
 
 import pytest
 
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
+from malachi_model.checker.invariants.projection import IdentityCached
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.versions.edits import Edit, OldVersion, old_functions

@@ -8,9 +8,9 @@ import shutil
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.target.commands.prove import prove_until_refuted

@@ -5,7 +5,7 @@ from random import Random
 from typing import Any
 
 from bench.generators.porting.tour import Tour
-from malachi_model.checker.model.malachi.calls.environment import Injected
+from malachi_model.checker.calls.environment import Injected
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import DONE, START, HistoryCursor

@@ -6,8 +6,8 @@ from random import Random
 
 from bench.generators.porting import values
 from bench.generators.porting.tour import Tour
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.steps import ViewOf
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from random import Random
 
 from bench.generators.porting.tour import Tour
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import Injected
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import Injected
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map

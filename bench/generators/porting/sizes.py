@@ -8,8 +8,8 @@ from random import Random
 
 from bench.generators.porting import values
 from bench.generators.porting.tour import Tour
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.steps import ViewOf
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.reference.hashing import phash2
 from malachi_model.reference.reading import HISTORY_PAGE
 from malachi_model.spec import commands

@@ -7,11 +7,11 @@ from typing import Any
 
 from bench.generators.porting.values import BROKERS, draw_key
 from bench.generators.walk_surroundings import Surroundings
+from malachi_model.checker.calls.calls import plain_options
+from malachi_model.checker.calls.environment import Backend, Injected, new_backend
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls.calls import plain_options
-from malachi_model.checker.model.malachi.calls.environment import Backend, Injected, new_backend
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.hashing import position_of
 from malachi_model.spec import commands

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import click
 
+from malachi_model.checker.calls.calls import PROFILES
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.commands.conform.run import limit_option, tcp_option
 from malachi_model.checker.commands.options import role_option
 from malachi_model.checker.conform.frontend.formats import event_stream
@@ -41,8 +43,6 @@ from malachi_model.checker.conform.stages.adapter_start import (
 from malachi_model.checker.conform.stages.smoke import try_first_calls
 from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.common.endings import end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name

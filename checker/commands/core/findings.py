@@ -7,32 +7,32 @@ import click
 
 from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands.options import FOLDER, config_option, format_option, out_option
-from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
-from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import Format
-from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.report_files import default_configuration
-from malachi_model.checker.tools.known_bugs.findings_areas import (
+from malachi_model.checker.findings.areas import (
     show_searched_areas,
 )
-from malachi_model.checker.tools.known_bugs.findings_exunit import (
+from malachi_model.checker.findings.exunit import (
     write_exunit_tests,
 )
-from malachi_model.checker.tools.known_bugs.findings_here import show_bugs_here
-from malachi_model.checker.tools.known_bugs.findings_remedies import (
+from malachi_model.checker.findings.here import show_bugs_here
+from malachi_model.checker.findings.remedies import (
     try_remedies,
 )
-from malachi_model.checker.tools.known_bugs.findings_reports import (
+from malachi_model.checker.findings.reports import (
     reproduce_and_show,
     show_bug_report,
     show_fixes,
     show_notes,
     show_plan,
 )
-from malachi_model.checker.tools.known_bugs.findings_selection import (
+from malachi_model.checker.findings.selection import (
     bug_named,
     select_counterexamples,
 )
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import Format
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.report_files import default_configuration
 
 
 @click.command()

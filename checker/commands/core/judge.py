@@ -16,12 +16,12 @@ from malachi_model.checker.commands.options import (
     protocol_name_options,
     with_option,
 )
-from malachi_model.checker.judging.file_verdicts import (
+from malachi_model.checker.judge.file_verdicts import (
     UNKNOWN_PROTOCOL,
     JudgeOutcome,
     combined_checklist,
 )
-from malachi_model.checker.judging.inputs import (
+from malachi_model.checker.judge.inputs import (
     IN_FOLDERS,
     OF_ONE_RUN,
     WORDS,
@@ -209,8 +209,8 @@ def refuse_unused_options(options: Mapping[str, Any], groups: Sequence[FileGroup
 
 def protocol_of_case(path: Path) -> Protocol | None:
     """Return the protocol that a case names. For an invalid one, its run will report the error."""
+    from malachi_model.checker.json_codecs.terms import MalformedError  # noqa: PLC0415 - as above
     from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - as above
-    from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as above
     from malachi_model.checker.model.scopes.scopes import scope_named  # noqa: PLC0415 - as above
     from malachi_model.checker.protocols import protocols  # noqa: PLC0415 - logs need none
 
@@ -265,7 +265,7 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
         raise CommandError(refusal)
     if group.kind in IN_FOLDERS:
-        from malachi_model.checker.judging import cases, recordings  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.judge import cases, recordings  # noqa: PLC0415 - slow to import
 
         names = [each.name for each in group.inputs]
         copies = {each.name: each.content_path for each in group.inputs if each.pipe}

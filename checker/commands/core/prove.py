@@ -6,7 +6,6 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.options import FOLDER, OUTPUT, seconds
-from malachi_model.checker.model.malachi.scopes.name_parts import MODES
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.proof import REPLICAS
@@ -23,6 +22,7 @@ from malachi_model.checker.prove.reports.listing import list_invariants
 from malachi_model.checker.prove.reports.obligation_runs import prove_all
 from malachi_model.checker.prove.reports.outcome import MOST_STATES
 from malachi_model.checker.registry import OPTIONS
+from malachi_model.checker.scope_files.name_parts import MODES
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import cores

@@ -6,16 +6,16 @@ from textwrap import wrap
 
 import click
 
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.commands.options import format_option
-from malachi_model.checker.machine.budgets import usage_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import listed_entries
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.machine.settings.budgets import usage_of
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
+from malachi_model.checker.scope_files.scope_levels import Level
+from malachi_model.checker.scope_files.scopes_file import listed_entries
 from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.releases import NAMED

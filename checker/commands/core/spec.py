@@ -87,7 +87,7 @@ def spec_command(
             raise CommandError("--missing takes no NAME and no other option: leave them out")
         return Exit(OPTIONS.part("spec --missing")())
     if is_kept:
-        from malachi_model.checker.tools.traceability.properties import report_properties  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.traceability.properties import report_properties  # noqa: PLC0415 - slow to import
 
         return report_properties(wanted, form)
     if is_break:

@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY, OF_FRONTENDS
 from malachi_model.checker.conform.frontend.playing.accepted import (
     DEFAULT_FILE,
@@ -39,11 +41,9 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.reference.releases import NEWEST, Release
 

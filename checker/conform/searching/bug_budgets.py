@@ -10,15 +10,15 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.conform.searching.open_bugs import TOO_MANY_EXCUSES, Excuses, RunSearch
-from malachi_model.checker.machine.budgets import ANY, MachineSettings
-from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope, model_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.machine.settings.budgets import ANY, MachineSettings
+from malachi_model.checker.machine.user_code.experiments import Experiment
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.scopes.budget_trial import with_fixes
 from malachi_model.checker.report.searches.search_verdicts import judge_search
+from malachi_model.checker.scope_files.scopes_file import listed_entries
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted

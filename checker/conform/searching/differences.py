@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 
+from malachi_model.checker.calls.calls import Arguments
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
@@ -17,7 +18,6 @@ from malachi_model.checker.conform.searching import strict
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Perform
 from malachi_model.checker.conform.searching.process import FrontendError, Process
 from malachi_model.checker.conform.transport.channel import InProcess
-from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.frontend import Frontend

@@ -12,6 +12,10 @@ from typing import Any, NamedTuple, Protocol
 
 import orjson
 
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import ANSWERS, EFFECTS, Effect
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
+from malachi_model.checker.calls.wire_values import LoggedView
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.searching import growth
 from malachi_model.checker.conform.searching.missing_calls import REPLY_WITHOUT
@@ -28,11 +32,7 @@ from malachi_model.checker.conform.searching.process import (
 )
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.reported_state import PARTS, merged
-from malachi_model.checker.model.common.terms import MalformedError, Term, fields, to_json_bytes
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import ANSWERS, EFFECTS, Effect
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, fields, to_json_bytes
 from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.verdicts import Failed, Untested
 from malachi_model.reference import vnodes

@@ -10,7 +10,7 @@ the same few calls over and over, more often than the budget explains, something
 from collections.abc import Mapping, Sequence
 
 from malachi_model.checker.conform.searching.process import Call
-from malachi_model.checker.machine.budgets import ANY
+from malachi_model.checker.machine.settings.budgets import ANY
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import listed
 

@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.playing.lacking_queries import OPTIONAL_READS
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.experiments import Experiment
-from malachi_model.checker.machine.layers import Version
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.machine.user_code.experiments import Experiment
+from malachi_model.checker.machine.user_code.layers import Version
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.optional import audit, requests
 from malachi_model.reference.machine.state import DisabledError, State

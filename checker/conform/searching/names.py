@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking.session import (
     BROKERS,
     KEY,
@@ -19,9 +20,8 @@ from malachi_model.checker.conform.frontend.checking.session import (
     SIZE,
 )
 from malachi_model.checker.conform.searching.process import FrontendError, Process, malformed
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.common.wire_codecs import Codec
-from malachi_model.checker.model.malachi.calls.wire_values import codec_of
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
+from malachi_model.checker.json_codecs.wire_codecs import Codec
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.reference import hashing, placing
 from malachi_model.reference.frontend import Options

@@ -9,11 +9,11 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields, replace
 
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.causes import HarmfulRun
+from malachi_model.checker.machine.counterexamples.causes import HarmfulRun
+from malachi_model.checker.machine.counterexamples.transitions import harm_at_end
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, start_of
-from malachi_model.checker.machine.transitions import harm_at_end
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.reference.machine.state import State

@@ -15,15 +15,15 @@ from typing import NamedTuple
 
 import orjson
 
+from malachi_model.checker.calls.environment import ANSWERS, CommandAnswer
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
+from malachi_model.checker.calls.wire_values import INVALID_ARGUMENT
 from malachi_model.checker.conform.frontend.checking.turns import OVER, check_message_id
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import AnswerFun, ChannelError
 from malachi_model.checker.conform.transport.messages import Message
-from malachi_model.checker.model.common.terms import MalformedError, Term, text, to_json_bytes
-from malachi_model.checker.model.malachi.calls.environment import ANSWERS, CommandAnswer
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, text, to_json_bytes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Failed, Untested

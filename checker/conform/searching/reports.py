@@ -4,18 +4,18 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.plan import advised_changes
 from malachi_model.checker.conform.searching.bug_budgets import CUT_OFF, limit_of_variations
 from malachi_model.checker.conform.searching.growth import GROWING
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import Selection
 from malachi_model.checker.conform.searching.shares import Audit
+from malachi_model.checker.machine.counterexamples.transitions import harm_at_end
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_runs import case_of
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import advised_changes
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.report.common.failures import broken_lines, heading_line

@@ -4,18 +4,18 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
 
-from malachi_model.checker.conform.searching.frontend import CalledFrontend, Done, Foreign
-from malachi_model.checker.conform.searching.names import Names
-from malachi_model.checker.model.malachi.calls import events
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call, plain_options
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls import events
+from malachi_model.checker.calls.calls import Answered, Arguments, Call, plain_options
+from malachi_model.checker.calls.environment import (
     CommandAnswer,
     CommandEffect,
     Effect,
     ReadEffect,
     ReplicateEffect,
 )
-from malachi_model.checker.model.malachi.calls.rules import Function, Rules
+from malachi_model.checker.conform.searching.frontend import CalledFrontend, Done, Foreign
+from malachi_model.checker.conform.searching.names import Names
+from malachi_model.checker.rules.rules import Function, Rules
 from malachi_model.reference import calling, local_fixes, producing, ranges, today
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.controlplane import active_segment

@@ -14,7 +14,6 @@ from malachi_model.checker.conform.frontend.playing.configuration import (
 from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
 from malachi_model.checker.conform.searching.shares import shares_of
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
@@ -31,13 +30,14 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
     why_left_out,
 )
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.cases.migration import without_later_repairs
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
+from malachi_model.checker.rules.repairs import protocol_adjective
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title

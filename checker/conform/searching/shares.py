@@ -13,7 +13,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from malachi_model.checker.conform.searching.process import Call
-from malachi_model.checker.model.common.terms import Term, to_json_bytes
+from malachi_model.checker.json_codecs.terms import Term, to_json_bytes
 from malachi_model.checker.support.verdicts import Failed, Untested
 
 MOST_SHARES = 4

@@ -9,6 +9,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import ANSWERS, Injected
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
+from malachi_model.checker.calls.wire_values import LoggedView, as_view
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Fork, Step
@@ -18,12 +23,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.searching.frontend import ForeignFrontend
 from malachi_model.checker.conform.searching.process import Call, Process
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import ANSWERS, Injected
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, as_view
+from malachi_model.checker.rules.repairs import OF_PLANE, decide_command
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     Exhaustive,
@@ -16,8 +17,7 @@ from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.conform.searching.strict import BACKEND, Scenarios
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.rules import Profile
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import Failed, Untested

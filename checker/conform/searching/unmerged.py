@@ -11,13 +11,13 @@ then makes the last call of each, and has to answer as it did before.
 
 from dataclasses import dataclass, field, replace
 
+from malachi_model.checker.calls.calls import Arguments
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Made, Perform
 from malachi_model.checker.conform.searching.process import (
     Call,
     FrontendError,
     require_no_interrupt,
 )
-from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.frontend import Frontend

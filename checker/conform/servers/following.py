@@ -9,8 +9,8 @@ from malachi_model.checker.conform.servers.machine_runs import MachineRun
 from malachi_model.checker.conform.servers.playing import Run
 from malachi_model.checker.conform.servers.steering import ImpossibleError, Steering, Stride
 from malachi_model.checker.conform.servers.vm import Vm
-from malachi_model.checker.machine.connections import node_of
-from malachi_model.checker.machine.labels import step_text
+from malachi_model.checker.machine.settings.connections import node_of
+from malachi_model.checker.machine.steps.labels import step_text
 from malachi_model.reference.machine.state import State
 from malachi_model.spec.truth import edge_of
 

@@ -21,7 +21,7 @@ from malachi_model.checker.conform.servers.history import (
     segments_of,
 )
 from malachi_model.checker.conform.servers.vm import Fields
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options

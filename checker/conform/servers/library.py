@@ -4,13 +4,13 @@ from collections.abc import Collection, Iterable
 from os import PathLike, fspath
 from pathlib import Path
 
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.conform.servers.campaign import WHOLE, Request, run_campaign
 from malachi_model.checker.conform.servers.causes import CAUSES
 from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES, FAULTS, REQUESTS
 from malachi_model.checker.conform.servers.reports import ServersResult, save_failure
 from malachi_model.checker.conform.servers.schedules import read_schedule
 from malachi_model.checker.conform.servers.vm import MALACHI_DRIVER
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import make_folder
 from malachi_model.checker.support.processes import cores

@@ -11,23 +11,28 @@ from pathlib import Path
 
 from malachi_model.checker.conform.servers.schedules import MOST_NODES
 from malachi_model.checker.conform.servers.steering import Stride, stride_of
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.connections import IN_ORDER, WITHIN_A_NODE, InOrder, delay_of
-from malachi_model.checker.machine.labels import call_text, step_text
-from malachi_model.checker.machine.lists import messages_of
-from malachi_model.checker.machine.moves import SETTLING
+from malachi_model.checker.json_codecs.terms import MalformedError
+from malachi_model.checker.machine.counterexamples.transitions import harm_by_name, run_of
 from malachi_model.checker.machine.scopes.machine_scopes import (
     is_of_machine,
     model_of,
     parse_machine,
     start_of,
 )
-from malachi_model.checker.machine.transitions import harm_by_name, run_of
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.machine.settings.connections import (
+    IN_ORDER,
+    WITHIN_A_NODE,
+    InOrder,
+    delay_of,
+)
+from malachi_model.checker.machine.steps.labels import call_text, step_text
+from malachi_model.checker.machine.steps.lists import messages_of
+from malachi_model.checker.machine.steps.moves import SETTLING
 from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
-from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from malachi_model.checker.conform.servers.playing import Run
 from malachi_model.checker.conform.servers.schedules import KEYS, Setup
 from malachi_model.checker.conform.servers.vm import Fields, Term, UndecidedError, Vm
-from malachi_model.checker.machine.connections import (
+from malachi_model.checker.machine.settings.connections import (
     OF_A_PASS,
     PASSES,
     InOrder,

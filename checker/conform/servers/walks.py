@@ -6,9 +6,9 @@ from functools import cache
 from random import Random
 
 from malachi_model.checker.conform.servers.steering import Stride, obstacles, stride_of
-from malachi_model.checker.machine.connections import InOrder, delay_of
-from malachi_model.checker.machine.lists import spontaneous_of
 from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
+from malachi_model.checker.machine.settings.connections import InOrder, delay_of
+from malachi_model.checker.machine.steps.lists import spontaneous_of
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import Step
 from malachi_model.reference.releases import Release

@@ -1,5 +1,6 @@
 """The first calls of an adapter, which `conform smoke` makes."""
 
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.mismatches import summarise
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
@@ -10,7 +11,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
 from malachi_model.checker.conform.stages.adapter_start import (
     read_welcome,
 )
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.verdicts import (
     Failed,

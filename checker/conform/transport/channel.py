@@ -13,7 +13,7 @@ from functools import partial
 from typing import Literal, Protocol
 
 from malachi_model.checker.conform.transport.messages import Message
-from malachi_model.checker.model.common.terms import to_json_line
+from malachi_model.checker.json_codecs.terms import to_json_line
 from malachi_model.checker.support.rule_errors import as_rule_error
 
 AnswerFun = Callable[[Message], Message]

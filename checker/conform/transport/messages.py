@@ -16,10 +16,16 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Literal, get_args
 
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import EFFECTS, Backend, Effect
+from malachi_model.checker.calls.serving_calls import (
+    WIRE_OPERATIONS,
+)
+from malachi_model.checker.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.checker.conform.transport.reported_state import PARTS, options, state_of
 from malachi_model.checker.conform.transport.reported_state import state as state_codec
-from malachi_model.checker.model.common import wire_codecs
-from malachi_model.checker.model.common.json_schemas import (
+from malachi_model.checker.json_codecs import wire_codecs
+from malachi_model.checker.json_codecs.json_schemas import (
     Schema,
     any_of,
     array,
@@ -27,7 +33,7 @@ from malachi_model.checker.model.common.json_schemas import (
     ref,
     with_field_descriptions,
 )
-from malachi_model.checker.model.common.terms import (
+from malachi_model.checker.json_codecs.terms import (
     MalformedError,
     Term,
     count,
@@ -36,13 +42,7 @@ from malachi_model.checker.model.common.terms import (
     text,
     wrong_value,
 )
-from malachi_model.checker.model.common.wire_codecs import Codec, boolean, word_codec
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import EFFECTS, Backend, Effect
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
-from malachi_model.checker.model.malachi.calls.wire_values import BOOK, LoggedView, ring, view
+from malachi_model.checker.json_codecs.wire_codecs import Codec, boolean, word_codec
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend

@@ -34,7 +34,7 @@ from malachi_model.checker.conform.transport.channel import (
     StrayOutputError,
 )
 from malachi_model.checker.conform.transport.messages import BYE, Limits, Message
-from malachi_model.checker.model.common.terms import (
+from malachi_model.checker.json_codecs.terms import (
     MalformedError,
     line_excerpt,
     parse_json_line,

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
-from malachi_model.checker.model.common.terms import Term, fields, to_json_bytes
-from malachi_model.checker.model.common.wire_codecs import Codec, fields_writer, memoize, record_of
-from malachi_model.checker.model.malachi.calls import wire_values
-from malachi_model.checker.model.malachi.calls.calls import OPTIONS
+from malachi_model.checker.calls import wire_values
+from malachi_model.checker.calls.calls import OPTIONS
+from malachi_model.checker.json_codecs.terms import Term, fields, to_json_bytes
+from malachi_model.checker.json_codecs.wire_codecs import Codec, fields_writer, memoize, record_of
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options

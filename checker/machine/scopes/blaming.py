@@ -19,18 +19,18 @@ from itertools import combinations, islice, pairwise, permutations
 from operator import eq
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import CONSTANTS, MachineSettings
-from malachi_model.checker.machine.confirming import (
+from malachi_model.checker.machine.counterexamples.confirming import (
     confirmed_trace,
     moves_through,
     raise_slip_after,
 )
-from malachi_model.checker.machine.model import parts_along
 from malachi_model.checker.machine.scopes.comparing import Change, Tried, plan_in, protocol_in
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.scopes.tapping import tapped
-from malachi_model.checker.machine.walk_plans import is_within_limits
-from malachi_model.checker.machine.walks import ERROR, Run, Walker, shrunk
+from malachi_model.checker.machine.searching.model import parts_along
+from malachi_model.checker.machine.settings.budgets import CONSTANTS, MachineSettings
+from malachi_model.checker.machine.walking.walk_plans import is_within_limits
+from malachi_model.checker.machine.walking.walks import ERROR, Run, Walker, shrunk
 from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.reference.machine.invariants import ALWAYS

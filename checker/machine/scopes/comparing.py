@@ -10,17 +10,17 @@ from copy import copy
 from dataclasses import replace
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import CONSTANTS, MachineSettings
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
-from malachi_model.checker.machine.optional_modules import built_in_invariants
+from malachi_model.checker.machine.additions.optional_modules import built_in_invariants
 from malachi_model.checker.machine.scopes import machine_scopes
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.scopes.tapping import Happened, tappable, tapped
-from malachi_model.checker.machine.variables import fields_of
-from malachi_model.checker.machine.walk_plans import Plan
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
+from malachi_model.checker.machine.settings.budgets import CONSTANTS, MachineSettings
+from malachi_model.checker.machine.steps.variables import fields_of
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.walking.walk_plans import Plan
+from malachi_model.checker.rules.rules import Rules
+from malachi_model.checker.rules.todays_rules import protocol_rules
 from malachi_model.checker.search.chosen_invariants import model_without
 from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.versions.edits import edits_of_rules, undoing

@@ -9,15 +9,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
-from malachi_model.checker.machine.moves import SETTLING_RULE, Stepping, start_in
+from malachi_model.checker.invariants.bindings import Test, all_invariants
+from malachi_model.checker.invariants.in_force import exemptions, invariants_in_force
+from malachi_model.checker.invariants.run_checker import RunChecker
 from malachi_model.checker.machine.scopes.tapping import Happened, tapped
-from malachi_model.checker.machine.variables import key_of, state_of
-from malachi_model.checker.model.malachi.invariants.bindings import Test, all_invariants
-from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
-from malachi_model.checker.model.malachi.random.rule_invariants import (
-    exemptions,
-    invariants_in_force,
-)
+from malachi_model.checker.machine.steps.moves import SETTLING_RULE, Stepping, start_in
+from malachi_model.checker.machine.steps.variables import key_of, state_of
 from malachi_model.checker.search.model import Model, Parts, StepLaw
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, position_of

@@ -10,14 +10,14 @@ from functools import cache
 
 from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine, machine_scope
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Level, Size
-from malachi_model.checker.model.common.scopes_file import (
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scope_levels import Level, Size
+from malachi_model.checker.scope_files.scopes_file import (
     NO_SETTINGS,
     Table,
     error_at,
     listed_entries,
 )
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 
 IN_FILE = re.compile(r"(.+\.toml)(?::(.+))?", re.IGNORECASE)
 """Matches `FILE.toml` and `FILE.toml:NAME`, which name scopes in a user's own file."""

@@ -4,16 +4,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache, partial
 
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.bug_files import remainders_in
-from malachi_model.checker.machine.causes import Fix, HarmfulRun
-from malachi_model.checker.machine.scopes.machine_scopes import rules_of, start_of
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+from malachi_model.checker.bugs.bug_files import remainders_in
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.protocol_bugs import (
     fixes_of,
     open_bugs,
 )
-from malachi_model.checker.model.malachi.bugs.today import absent_bugs
+from malachi_model.checker.bugs.today import absent_bugs
+from malachi_model.checker.machine.counterexamples.causes import Fix, HarmfulRun
+from malachi_model.checker.machine.scopes.machine_scopes import rules_of, start_of
+from malachi_model.checker.machine.settings.budgets import MachineSettings
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.versions.own_rules import without_own_rules

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.rules import Function, Rules, with_changes
+from malachi_model.checker.rules.rules import Function, Rules, with_changes
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import GoalReport, Report
 from malachi_model.checker.support.wording import unknown
@@ -14,17 +14,17 @@ from malachi_model.reference.repair_table import Changes
 
 def defects_named(text: str) -> Mapping[str, Changes] | str:
     """Return the changes of each defect in a text such as `D01+D71`, or what is wrong with it."""
-    from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME  # noqa: PLC0415 - it loads the other models
-    from malachi_model.checker.model.malachi.defects.trusted_split import TRUSTED_SPLIT  # noqa: PLC0415 - as above
+    from malachi_model.checker.defects.listing import SEEDED_BY_NAME  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.defects.trusted_split import TRUSTED_SPLIT  # noqa: PLC0415 - as above
 
-    spelled = {defect.function.__name__: defect for defect in DEFECTS_BY_NAME.values()}
-    spelled |= {name.lower(): defect for name, defect in DEFECTS_BY_NAME.items()}
+    spelled = {defect.function.__name__: defect for defect in SEEDED_BY_NAME.values()}
+    spelled |= {name.lower(): defect for name, defect in SEEDED_BY_NAME.items()}
     found = {}
     for name in text.split("+"):
         if name.lower() == "trusted_split":
             found[name.lower()] = TRUSTED_SPLIT
         elif (defect := spelled.get(name.lower())) is None:
-            return f"{unknown('defect', name, DEFECTS_BY_NAME)} (see `malachi-model defects`)"
+            return f"{unknown('defect', name, SEEDED_BY_NAME)} (see `malachi-model defects`)"
         else:
             found[defect.name] = defect.changes
     return found

@@ -12,16 +12,16 @@ from operator import attrgetter
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import ANY, MachineSettings
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes import machine_scopes
 from malachi_model.checker.machine.scopes.blaming import Failure
 from malachi_model.checker.machine.scopes.comparing import Change, Log, Tried, plan_in, protocol_in
 from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
 from malachi_model.checker.machine.scopes.machine_walks import Trial
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.variables import fields_of
-from malachi_model.checker.machine.walks import ERROR, Run, Walker, in_order
+from malachi_model.checker.machine.settings.budgets import ANY, MachineSettings
+from malachi_model.checker.machine.steps.variables import fields_of
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.walking.walks import ERROR, Run, Walker, in_order
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
 

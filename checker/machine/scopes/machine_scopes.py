@@ -10,8 +10,19 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import cast
 
-from malachi_model.checker.machine import connections
-from malachi_model.checker.machine.budgets import (
+from malachi_model.checker.bugs.bug_files import on_release
+from malachi_model.checker.machine.additions.optional_modules import (
+    layers_for,
+    modules_named_in,
+    names_a_broker,
+    optional_modules,
+)
+from malachi_model.checker.machine.additions.own_liveness import with_own_pair
+from malachi_model.checker.machine.scopes.machine_defects import Seeded, defects_named
+from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.searching.model import machine_model
+from malachi_model.checker.machine.settings import connections
+from malachi_model.checker.machine.settings.budgets import (
     BUDGETED,
     CONSTANTS,
     MachineSettings,
@@ -19,29 +30,18 @@ from malachi_model.checker.machine.budgets import (
     sender_of,
     times_of,
 )
-from malachi_model.checker.machine.bug_files import on_release
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
-from malachi_model.checker.machine.labels import format_state
-from malachi_model.checker.machine.layers import extended
-from malachi_model.checker.machine.model import machine_model
-from malachi_model.checker.machine.moves import SETTLING_RULE, Stepping, start_in
-from malachi_model.checker.machine.optional_modules import (
-    layers_for,
-    modules_named_in,
-    names_a_broker,
-    optional_modules,
-)
-from malachi_model.checker.machine.own_liveness import with_own_pair
-from malachi_model.checker.machine.scopes.machine_defects import Seeded, defects_named
-from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.slips import require_known_variables
-from malachi_model.checker.model.common.scopes_file import listed_entries as scope_entries
-from malachi_model.checker.model.common.statements import title_of
-from malachi_model.checker.model.malachi.calls.rules import Function, Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import CALLERS, rules_for_callers
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.machine.steps.labels import format_state
+from malachi_model.checker.machine.steps.moves import SETTLING_RULE, Stepping, start_in
+from malachi_model.checker.machine.steps.slips import require_known_variables
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.user_code.layers import extended
+from malachi_model.checker.rules.rules import Function, Rules
+from malachi_model.checker.rules.todays_rules import CALLERS, rules_for_callers
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scopes_file import listed_entries as scope_entries
 from malachi_model.checker.search.model import Model, StepLaw
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.statements import title_of
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.machine import actions, shortcuts
 from malachi_model.reference.machine import rules as machine_rules

@@ -13,12 +13,12 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
 from malachi_model.checker.machine.scopes.blaming import Failure, Judge
 from malachi_model.checker.machine.scopes.comparing import Change, Log, Tried, plan_in, protocol_in
 from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
 from malachi_model.checker.machine.scopes.machine_scopes import why_left_out
-from malachi_model.checker.machine.walk_plans import (
+from malachi_model.checker.machine.settings.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
+from malachi_model.checker.machine.walking.walk_plans import (
     Plan,
     Planner,
     all_kinds,
@@ -26,7 +26,7 @@ from malachi_model.checker.machine.walk_plans import (
     sizes_near,
     within_limits,
 )
-from malachi_model.checker.machine.walks import ERROR, Run, Walker, draw_below
+from malachi_model.checker.machine.walking.walks import ERROR, Run, Walker, draw_below
 from malachi_model.checker.search.swarm import draw_weighted
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import REPLICAS, Step

@@ -4,15 +4,14 @@ import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.model.common.scope_levels import Level, Size
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.scope_files.scope_levels import Level, Size
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.versions.own_rules import OWN
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.malachi.cluster.settings import Script
     from malachi_model.checker.search.report import Limits
 
 
@@ -69,8 +68,8 @@ class Scope:
     """The user's file that defines it; empty for the listed scopes and their variants."""
     confirm: Callable[[tuple[str, ...], Limits], None] | None = None
     """Called with `without` if a file's scope holds. Raises if one of its faults never happens."""
-    script: Script | None = None
-    """The script of a scope of the cluster, from which a counterexample can be shrunk."""
+    script: Any = None
+    """The `Script` of a scope of the cluster model, from which a counterexample can be shrunk."""
     is_uncut: bool = False
     """Whether it is for the covering search, which uses one core and has no recorded size."""
     is_generated: bool = False

@@ -12,11 +12,14 @@ from functools import partial
 from itertools import count, islice
 from random import Random
 
-from malachi_model.checker.machine.budgets import ANY
-from malachi_model.checker.machine.confirming import moves_through
-from malachi_model.checker.machine.lists import actions_of, code_of
-from malachi_model.checker.machine.model import parts_along
-from malachi_model.checker.machine.moves import (
+from malachi_model.checker.machine.counterexamples.confirming import moves_through
+from malachi_model.checker.machine.scopes.blaming import trace_of
+from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.tapping import tappable
+from malachi_model.checker.machine.searching.model import parts_along
+from malachi_model.checker.machine.settings.budgets import ANY
+from malachi_model.checker.machine.steps.lists import actions_of, code_of
+from malachi_model.checker.machine.steps.moves import (
     Asking,
     Holding,
     Stepping,
@@ -25,12 +28,9 @@ from malachi_model.checker.machine.moves import (
     note_effect,
     start_in,
 )
-from malachi_model.checker.machine.scopes.blaming import trace_of
-from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.scopes.tapping import tappable
-from malachi_model.checker.machine.slips import explained, require_valid_state
-from malachi_model.checker.machine.variables import key_of, values_of
-from malachi_model.checker.machine.walks import ERROR, Run, Walker, shrunk
+from malachi_model.checker.machine.steps.slips import explained, require_valid_state
+from malachi_model.checker.machine.steps.variables import key_of, values_of
+from malachi_model.checker.machine.walking.walks import ERROR, Run, Walker, shrunk
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Limits, Trace
 from malachi_model.checker.search.simulation import WalkReport

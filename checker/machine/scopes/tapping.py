@@ -12,16 +12,16 @@ from inspect import signature
 from types import GeneratorType
 from typing import Any, NamedTuple, Self
 
-from malachi_model.checker.model.malachi.calls.event_recorder import (
+from malachi_model.checker.calls.event_recorder import (
     OK,
     AnyEvent,
     OuterEvent,
     Recorder,
 )
-from malachi_model.checker.model.malachi.calls.events import RULE_OF
-from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT
-from malachi_model.checker.model.malachi.invariants.run_history import Instant
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in, is_unanswered
+from malachi_model.checker.calls.events import RULE_OF
+from malachi_model.checker.invariants.run_history import Instant
+from malachi_model.checker.invariants.subjects import commands_in, is_unanswered
+from malachi_model.checker.rules.rules import COMPOSITE, RAFT
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
 from malachi_model.reference.store import NO_QUORUM, Latch, Log

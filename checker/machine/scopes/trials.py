@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.scopes import machine_harms
 from malachi_model.checker.machine.scopes.blaming import Failure
 from malachi_model.checker.machine.scopes.comparing import Change
 from malachi_model.checker.machine.scopes.machine_walks import Trial, Walks
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.settings.budgets import MachineSettings
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.support.processes import map_in_order
 from malachi_model.checker.versions.evidence import Evidence, gathering

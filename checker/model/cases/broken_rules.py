@@ -3,11 +3,11 @@
 import re
 from collections.abc import Callable, Mapping
 
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.model.cases.machine import CALLS as ENTRIES
 from malachi_model.checker.model.cases.recordings import CallLine
 from malachi_model.checker.model.cases.value_paths import Divergence
-from malachi_model.checker.model.common.terms import Term
-from malachi_model.checker.model.malachi.calls.calls import Mode
 
 EFFECT = re.compile(r"effects\[(\d+)\](?:\.([a-z]+)(?:\.([a-z_]+))?)?")
 PAGE = re.compile(r"reply\.ok\[([012])\]")

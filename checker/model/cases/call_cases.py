@@ -10,6 +10,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
+from malachi_model.checker.calls import environment, recording_codecs
+from malachi_model.checker.calls.environment import (
+    as_effect,
+    change_replica,
+    fence_replica,
+)
+from malachi_model.checker.calls.recorded_calls import write_reply
+from malachi_model.checker.invariants.run_history import kept_prefix_length
+from malachi_model.checker.json_codecs.terms import (
+    MalformedError,
+    Term,
+    fields,
+    items,
+    require_known,
+    text,
+)
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.broken_rules import rule_id_of
 from malachi_model.checker.model.cases.case_checker import CaseChecker, checked_invariants
@@ -30,22 +46,6 @@ from malachi_model.checker.model.cases.value_paths import (
     with_stored_ids,
 )
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
-from malachi_model.checker.model.common.terms import (
-    MalformedError,
-    Term,
-    fields,
-    items,
-    require_known,
-    text,
-)
-from malachi_model.checker.model.malachi.calls import environment, recording_codecs
-from malachi_model.checker.model.malachi.calls.environment import (
-    as_effect,
-    change_replica,
-    fence_replica,
-)
-from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.invariants.run_history import kept_prefix_length
 from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.store import Latch, Log

@@ -3,17 +3,17 @@
 from collections.abc import Iterator
 from functools import cache
 
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.environment import start_of
+from malachi_model.checker.calls.event_recorder import AnyEvent, OuterEvent
+from malachi_model.checker.calls.events import Event
+from malachi_model.checker.calls.wire_values import without_vnodes
+from malachi_model.checker.invariants.bindings import all_invariants, bindings_of
+from malachi_model.checker.invariants.run_checker import RunChecker, why_not_judged
+from malachi_model.checker.invariants.run_history import APPENDS, Instant
+from malachi_model.checker.invariants.subjects import commands_in, is_unanswered
 from malachi_model.checker.model.cases.case_types import Plane, Violated
 from malachi_model.checker.model.cases.machine import MadeCall, Testbed
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.environment import start_of
-from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
-from malachi_model.checker.model.malachi.calls.events import Event
-from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
-from malachi_model.checker.model.malachi.invariants.run_history import APPENDS, Instant
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in, is_unanswered
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch

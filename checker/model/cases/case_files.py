@@ -13,7 +13,9 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import count, field, fields, items, text, whole
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
@@ -23,9 +25,7 @@ from malachi_model.checker.model.cases.migration import (
     on_its_release,
     with_inferred_fields,
 )
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
-from malachi_model.checker.model.malachi.scopes.name_parts import has_all_repairs
+from malachi_model.checker.scope_files.name_parts import has_all_repairs
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
 from malachi_model.checker.support.toml_text import NONE, toml_lines
 from malachi_model.reference.releases import NAMED

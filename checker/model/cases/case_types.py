@@ -5,11 +5,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.cases.value_paths import path_text
-from malachi_model.checker.model.common.terms import Term
-from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.registry import CASE_PLAYERS
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import sentence_of

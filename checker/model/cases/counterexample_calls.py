@@ -7,14 +7,14 @@ the recording shows what a correct frontend would answer.
 from collections.abc import Iterator
 from itertools import pairwise
 
-from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.step_events import events_in
+from malachi_model.checker.invariants.subjects import commands_in
+from malachi_model.checker.machine.searching.model import is_machine
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.renaming import make_renamer, real_broker_names
 from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.step_events import events_in
 from malachi_model.checker.model.malachi.cluster.search import model as system
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, mode_of
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Trace

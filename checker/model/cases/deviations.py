@@ -13,11 +13,11 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
+from malachi_model.checker.calls.wire_values import INVALID_ARGUMENT
+from malachi_model.checker.defects.reading import empty_seal_hides_a_loss
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import count, field, fields, items, text
 from malachi_model.checker.model.cases.machine import CALLS, CallContext, Run, runner_with
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import count, field, fields, items, text
-from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT
-from malachi_model.checker.model.malachi.defects.reading import empty_seal_hides_a_loss
 from malachi_model.checker.support.inputs import STRICT, UnreadableError, parse_line
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.controlplane import active_segment

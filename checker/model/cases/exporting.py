@@ -4,6 +4,7 @@ from contextlib import suppress
 from dataclasses import replace
 from json import dumps
 
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
 from malachi_model.checker.model.cases.case_types import (
@@ -23,7 +24,6 @@ from malachi_model.checker.model.cases.state_traces import (
     states_of,
     trace_in_itf,
 )
-from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace

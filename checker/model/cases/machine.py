@@ -10,25 +10,16 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, Literal, get_type_hints
 
-from malachi_model.checker.model.cases import request_faults
-from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
-from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
-from malachi_model.checker.model.common.terms import (
-    MalformedError,
-    Term,
-    check_known_fields,
-    describe,
-)
-from malachi_model.checker.model.malachi.calls import recorded_calls
-from malachi_model.checker.model.malachi.calls.calls import CALLS as FUNCTIONS
-from malachi_model.checker.model.malachi.calls.calls import (
+from malachi_model.checker.calls import recorded_calls
+from malachi_model.checker.calls.calls import CALLS as FUNCTIONS
+from malachi_model.checker.calls.calls import (
     Answered,
     Call,
     Effects,
     Forwarder,
     plain_options,
 )
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls.environment import (
     KINDS,
     Backend,
     Environment,
@@ -39,26 +30,35 @@ from malachi_model.checker.model.malachi.calls.environment import (
     fence_segment_log,
     new_backend,
 )
-from malachi_model.checker.model.malachi.calls.events import Callbacks, EffectDone
-from malachi_model.checker.model.malachi.calls.operations import (
+from malachi_model.checker.calls.events import Callbacks, EffectDone
+from malachi_model.checker.calls.operations import (
     ALIKE,
     OPERATIONS,
     with_repair_changes,
 )
-from malachi_model.checker.model.malachi.calls.recorded_calls import (
+from malachi_model.checker.calls.recorded_calls import (
     ARGUMENTS,
     reply_writer,
     write_reply,
 )
-from malachi_model.checker.model.malachi.calls.recording_codecs import (
+from malachi_model.checker.calls.recording_codecs import (
     PLANE,
     STATE,
     STORE,
     codec_for,
 )
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, rules_with
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
+from malachi_model.checker.calls.wire_values import without_vnodes
+from malachi_model.checker.json_codecs.terms import (
+    MalformedError,
+    Term,
+    check_known_fields,
+    describe,
+)
+from malachi_model.checker.model.cases import request_faults
+from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
+from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
+from malachi_model.checker.rules.repairs import OF_PLANE, rules_with
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, RuleError
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.reference import coordinating, frontend, placing, refreshing

@@ -7,16 +7,16 @@ its files we infer them. Each inference that matters adds a sentence to `ScopeCa
 import re
 from dataclasses import replace
 
-from malachi_model.checker.machine.moves import FAILED, SETTLING
+from malachi_model.checker.json_codecs.terms import MalformedError, require_known
+from malachi_model.checker.machine.steps.moves import FAILED, SETTLING
 from malachi_model.checker.model.cases.case_types import Found, ScopeCase
-from malachi_model.checker.model.common.scopes_file import listed_entries
-from malachi_model.checker.model.common.terms import MalformedError, require_known
-from malachi_model.checker.model.malachi.scopes.name_parts import (
+from malachi_model.checker.scope_files.name_parts import (
     CALLERS,
     has_all_repairs,
     parse_name,
     with_release,
 )
+from malachi_model.checker.scope_files.scopes_file import listed_entries
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, RELEASES
 from malachi_model.reference.repair_table import REPAIRS

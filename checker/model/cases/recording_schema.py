@@ -2,10 +2,9 @@
 
 from collections.abc import Mapping
 
-from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.model.cases.recordings import FORMAT
-from malachi_model.checker.model.cases.request_faults import KINDS
-from malachi_model.checker.model.common.json_schemas import (
+from malachi_model.checker.calls.environment import MODES
+from malachi_model.checker.calls.recording_codecs import NOUNS, STATE, STORE
+from malachi_model.checker.json_codecs.json_schemas import (
     COUNT,
     FLAG,
     WHOLE,
@@ -21,8 +20,9 @@ from malachi_model.checker.model.common.json_schemas import (
     string_map,
     with_description,
 )
-from malachi_model.checker.model.malachi.calls.environment import MODES
-from malachi_model.checker.model.malachi.calls.recording_codecs import NOUNS, STATE, STORE
+from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.cases.recordings import FORMAT
+from malachi_model.checker.model.cases.request_faults import KINDS
 from malachi_model.reference.vnodes import RING_BITS
 
 NAMES = array(WORD)

@@ -13,13 +13,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from malachi_model.checker.calls.environment import MODES
+from malachi_model.checker.calls.recording_codecs import HELD, LISTED
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import Term, count, field, fields, items, text, whole
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import Term, count, field, fields, items, text, whole
-from malachi_model.checker.model.malachi.calls.environment import MODES
-from malachi_model.checker.model.malachi.calls.recording_codecs import HELD, LISTED
-from malachi_model.checker.model.malachi.calls.repairs import repairs_in_header
+from malachi_model.checker.rules.repairs import repairs_in_header
 from malachi_model.checker.support.inputs import UnreadableError, files_below, read_json_lines
 from malachi_model.checker.support.values import json_scalars
 from malachi_model.checker.support.wording import printable

@@ -12,6 +12,18 @@ from pathlib import Path
 from sys import intern
 from typing import Any, Literal
 
+from malachi_model.checker.calls import recorded_calls as shown
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import (
+    Answer,
+    Backend,
+    CommandAnswer,
+    Effect,
+    Environment,
+)
+from malachi_model.checker.calls.freedoms import alternative_sets, compose_rules
+from malachi_model.checker.calls.recorded_calls import ANSWERS, write_effect
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.model.cases import recordings, value_paths
 from malachi_model.checker.model.cases.broken_rules import rule_id_of
 from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
@@ -33,19 +45,7 @@ from malachi_model.checker.model.cases.value_paths import (
     differences,
     path_text,
 )
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.calls import recorded_calls as shown
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import (
-    Answer,
-    Backend,
-    CommandAnswer,
-    Effect,
-    Environment,
-)
-from malachi_model.checker.model.malachi.calls.freedoms import alternative_sets, compose_rules
-from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_effect
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
+from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules

@@ -11,16 +11,16 @@ checks `fields`, `text` and `count`, the name is only for error messages.
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import count, field, fields, text, whole, wrong_value
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import (
     Injected,
     ReplicateEffect,
     RoundTrip,
 )
-from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_reply
-from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
+from malachi_model.checker.calls.recorded_calls import ANSWERS, write_reply
+from malachi_model.checker.calls.recording_codecs import codec_for
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import count, field, fields, text, whole, wrong_value
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import Broker

@@ -4,10 +4,11 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from malachi_model.checker.machine.moves import SETTLING
-from malachi_model.checker.machine.replays import moves_along, moves_to_rest
+from malachi_model.checker.json_codecs.terms import MalformedError, require_known
+from malachi_model.checker.machine.counterexamples.replays import moves_along, moves_to_rest
 from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.steps.moves import SETTLING
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import (
@@ -21,7 +22,6 @@ from malachi_model.checker.model.cases.scope_runs import (
     ScopeRun,
     all_invariants_as_broken,
 )
-from malachi_model.checker.model.common.terms import MalformedError, require_known
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     KnownCounterexample,

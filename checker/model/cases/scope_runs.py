@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError, in_step
@@ -19,7 +20,6 @@ from malachi_model.checker.model.cases.old_labels import (
     is_same_value,
 )
 from malachi_model.checker.model.cases.value_paths import PathReader
-from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.search.contract import call_model_function

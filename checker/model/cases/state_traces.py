@@ -7,8 +7,8 @@ from enum import Enum
 from json import dumps
 from numbers import Number
 
-from malachi_model.checker.model.common.terms import Term
-from malachi_model.checker.model.common.wire_codecs import UNIT, encode_bigint
+from malachi_model.checker.json_codecs.terms import Term
+from malachi_model.checker.json_codecs.wire_codecs import UNIT, encode_bigint
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 

@@ -7,25 +7,25 @@ control plane or store would answer differently. The calls can also be written a
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.call_cases import CallCaseRun
-from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Plane, ReplicaStep
-from malachi_model.checker.model.cases.machine import CALLS, encode_args
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect, as_effect
-from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
-from malachi_model.checker.model.malachi.calls.events import EffectDone, Event
-from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.calls.recording_codecs import (
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.environment import Backend, ReadEffect, as_effect
+from malachi_model.checker.calls.event_recorder import AnyEvent, OuterEvent
+from malachi_model.checker.calls.events import EffectDone, Event
+from malachi_model.checker.calls.recorded_calls import write_reply
+from malachi_model.checker.calls.recording_codecs import (
     PLANE,
     SEGMENT,
     STATE,
     codec_for,
 )
-from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
-from malachi_model.checker.model.malachi.invariants.run_history import APPENDS
-from malachi_model.checker.model.malachi.invariants.subjects import is_unanswered
+from malachi_model.checker.calls.wire_values import without_vnodes
+from malachi_model.checker.invariants.run_history import APPENDS
+from malachi_model.checker.invariants.subjects import is_unanswered
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases.call_cases import CallCaseRun
+from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Plane, ReplicaStep
+from malachi_model.checker.model.cases.machine import CALLS, encode_args
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import View, merged

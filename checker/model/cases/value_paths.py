@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import zip_longest
 
-from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.support.differences import ABSENT, as_compound, shown
 from malachi_model.checker.support.wording import unknown
 

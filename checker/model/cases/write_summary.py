@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from malachi_model.checker.invariants.run_history import APPENDS
 from malachi_model.checker.model.cases.case_checker import take_snapshot
 from malachi_model.checker.model.cases.case_types import WriteSummary
 from malachi_model.checker.model.cases.machine import MadeCall, Testbed
-from malachi_model.checker.model.malachi.invariants.run_history import APPENDS
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.replies import Appended, Planned, Produced

@@ -1,1 +1,1 @@
-"""What both models use: JSON codecs, the reader of the files of scopes, and users' invariants."""
+"""What an extension's model uses too: users' own invariants, and what they may not read."""

@@ -8,7 +8,7 @@ from inspect import isfunction
 from types import ModuleType
 from typing import Any
 
-from malachi_model.checker.machine.user_sources import OURS, refuse_namesakes, syntax_of
+from malachi_model.checker.machine.user_code.user_sources import OURS, refuse_namesakes, syntax_of
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.signatures import signature

@@ -12,12 +12,12 @@ compared.
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls import repairs, rules, todays_rules
 from malachi_model.checker.model.malachi.cluster import cluster, registry
 from malachi_model.checker.model.malachi.cluster.acts import leading
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.random.player import Begun
+from malachi_model.checker.rules import repairs, rules, todays_rules
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.reference.repairs import LiveFirst

@@ -4,16 +4,16 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
-from malachi_model.checker.machine.liveness import with_pair
-from malachi_model.checker.machine.model import is_machine
-from malachi_model.checker.machine.moves import (
+from malachi_model.checker.machine.scopes.machine_scopes import with_action_property
+from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.searching.model import is_machine
+from malachi_model.checker.machine.settings.liveness import with_pair
+from malachi_model.checker.machine.steps.moves import (
     Asking,
     start_in,
 )
-from malachi_model.checker.machine.questions import as_condition
-from malachi_model.checker.machine.scopes.machine_scopes import with_action_property
-from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.variables import variables_of
+from malachi_model.checker.machine.steps.variables import variables_of
+from malachi_model.checker.machine.user_code.questions import as_condition
 from malachi_model.checker.model.common import withheld
 from malachi_model.checker.model.common.own_file import (
     OF_DOCUMENTED,
@@ -22,10 +22,10 @@ from malachi_model.checker.model.common.own_file import (
 )
 from malachi_model.checker.model.common.own_invariants import OWN
 from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
-from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.model import Law, Model, Parts
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.statements import title_of
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.machine.state import State

@@ -3,19 +3,19 @@
 from dataclasses import replace
 from functools import cache, partial
 
-from malachi_model.checker.machine.causes import Fix, HarmfulRun
-from malachi_model.checker.machine.lists import settled
+from malachi_model.checker.bugs.protocol_bugs import bugs_left_in, fixes_of
+from malachi_model.checker.bugs.today import absent_bugs
+from malachi_model.checker.machine.counterexamples.causes import Fix, HarmfulRun
+from malachi_model.checker.machine.counterexamples.transitions import harm_by_name
 from malachi_model.checker.machine.scopes.machine_bugs import size_of_local_fix
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, start_of
 from malachi_model.checker.machine.scopes.past_known_bugs import Cause
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.transitions import harm_by_name
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
-from malachi_model.checker.model.malachi.bugs.today import absent_bugs
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.machine.steps.lists import settled
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine.actions import outcomes

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache
 
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.scopes.naming import is_fixed_script
 from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

@@ -19,9 +19,11 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.protocol_bugs import bugs_left_in
+from malachi_model.checker.invariants import UNLISTED
+from malachi_model.checker.invariants.of_harm import INVARIANTS
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
@@ -39,10 +41,7 @@ from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.fixes.varied_cases import after_a_split, variations_of
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.invariants import UNLISTED
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.experiments import Causes, causes_by_fixes
 from malachi_model.checker.model.malachi.random.paths import script_of_tasks
 from malachi_model.checker.model.malachi.random.player import AUDIT, Player
@@ -50,6 +49,7 @@ from malachi_model.checker.model.malachi.random.replaying import play_varied
 from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.malachi.scopes.building import tolerance_for
 from malachi_model.checker.model.scopes.excused_runs import harmful_paths
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.premises import clause_cited
 

@@ -7,7 +7,7 @@ does alone. The option `--repairs`, in contrast, adds those that are needed.
 from collections.abc import Iterable, Iterator
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.repair_table import REPAIRS
@@ -20,7 +20,7 @@ def missing_repairs(scopes: Iterable[Scope]) -> Iterator[Untested]:
         named = parse_name(scope.full_name or scope.name).repairs.intersection(REPAIRS)
         if not named:
             continue
-        from malachi_model.checker.model.malachi.bugs.repair_order import (  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.bugs.repair_order import (  # noqa: PLC0415 - slow to import
             in_plan_order,
             repairs_needed_by,
         )

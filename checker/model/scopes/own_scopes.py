@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from malachi_model.checker.machine.budgets import CONSTANTS
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS, bugs_left_in
+from malachi_model.checker.bugs.today import BROKEN_BY_CODE_BUG
 from malachi_model.checker.machine.scopes.machine_scopes import (
     is_of_machine,
     machine_scope,
@@ -16,15 +16,8 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
     parse_machine,
 )
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import (
-    ScopeError,
-    Table,
-    entry_mistakes,
-    error_at,
-    read_entries_of,
-)
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, bugs_left_in
-from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
+from malachi_model.checker.machine.settings.budgets import CONSTANTS
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.malachi.scopes import naming
@@ -35,11 +28,18 @@ from malachi_model.checker.model.malachi.scopes.building import (
 )
 from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
-from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
 from malachi_model.checker.model.malachi.scopes.small_models import Settings, small_models
 from malachi_model.checker.model.scopes.scope_kinds import scope_kind
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
+from malachi_model.checker.scope_files.name_parts import RUN, parse_name
+from malachi_model.checker.scope_files.scopes_file import (
+    ScopeError,
+    Table,
+    entry_mistakes,
+    error_at,
+    read_entries_of,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown

@@ -4,8 +4,8 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import NamedTuple
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import Table
 from malachi_model.checker.registry import SCOPE_KINDS
+from malachi_model.checker.scope_files.scopes_file import Table
 
 
 class ScopeKind(NamedTuple):

@@ -6,7 +6,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import files_of_extensions
+from malachi_model.checker.scope_files.scopes_file import files_of_extensions
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED

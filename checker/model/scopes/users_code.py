@@ -1,8 +1,8 @@
 """Puts a user's code into a scope, and loads nothing for a user who has none."""
 
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.common.own_design import (
     has_own_invariants,
     refuse_unusable_invariants,

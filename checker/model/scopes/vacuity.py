@@ -5,7 +5,7 @@ from functools import cache
 from itertools import product
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import files_of_extensions
+from malachi_model.checker.scope_files.scopes_file import files_of_extensions
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import read_toml
 from malachi_model.spec.premises import premises

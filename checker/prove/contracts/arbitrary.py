@@ -12,7 +12,6 @@ from inspect import signature
 from types import NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.checker.prove.engine.paths import ExcludedError, active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.engine.stand_ins import (
@@ -24,6 +23,7 @@ from malachi_model.checker.prove.engine.stand_ins import (
     run_of,
     tuple_of_runs,
 )
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.producing import RECORD_OVERHEAD

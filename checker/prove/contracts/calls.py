@@ -8,20 +8,18 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.events import RULE_OF, Event
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.subjects import (
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.calls.events import RULE_OF, Event
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.subjects import (
     StepEvents,
     Subject,
     commands_in,
     each_named_item,
     is_unanswered,
 )
-from malachi_model.checker.model.malachi.invariants.table import COMMANDING, SEALING, is_undone
+from malachi_model.checker.invariants.table import COMMANDING, SEALING, is_undone
 from malachi_model.checker.prove.contracts.arbitrary import (
     KEYS,
     SIBLING,
@@ -42,6 +40,8 @@ from malachi_model.checker.prove.contracts.judging import (
     the_proof_covers_the_result,
 )
 from malachi_model.checker.prove.contracts.services import Services
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference.frontend import Frontend, Options, no_policy
 from malachi_model.reference.releases.v0_30_0.opening import LOST_RACE, OutdatedView
 from malachi_model.reference.vnodes import View

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.state import range_name, segment_name
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, LazyRoll
 from malachi_model.checker.support.differences import Names, shown

@@ -13,12 +13,11 @@ from functools import partial
 from traceback import extract_tb
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.malachi.invariants.queries import Queries
-from malachi_model.checker.model.malachi.invariants.subjects import StepEvents, event_kind
+from malachi_model.checker.calls.event_recorder import AnyEvent
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.bindings import all_invariants, bindings_of
+from malachi_model.checker.invariants.queries import Queries
+from malachi_model.checker.invariants.subjects import StepEvents, event_kind
 from malachi_model.checker.prove.contracts.display import lines_of
 from malachi_model.checker.prove.engine import stand_ins
 from malachi_model.checker.prove.engine.implication import (
@@ -29,6 +28,7 @@ from malachi_model.checker.prove.engine.implication import (
 from malachi_model.checker.prove.engine.loops import watching_loops
 from malachi_model.checker.prove.engine.paths import CodePath, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Solver, UndecidedError
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.versions.patching import Patch, replaced

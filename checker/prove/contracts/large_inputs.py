@@ -10,7 +10,6 @@ from itertools import cycle, islice
 from random import Random
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     Bounds,
     Drawn,
@@ -21,6 +20,7 @@ from malachi_model.checker.prove.contracts.arbitrary import (
 )
 from malachi_model.checker.prove.contracts.streams import COUNTER, Shape, Stream
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options

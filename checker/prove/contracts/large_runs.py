@@ -14,8 +14,7 @@ from itertools import count
 from traceback import walk_tb
 from typing import Any, get_args
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.prove.contracts import calls, services
 from malachi_model.checker.prove.contracts.arbitrary import integer, pick
 from malachi_model.checker.prove.contracts.claims import Claims
@@ -38,6 +37,7 @@ from malachi_model.checker.prove.contracts.obligations import BEYOND_THE_THEOREM
 from malachi_model.checker.prove.contracts.pages import read_scene
 from malachi_model.checker.prove.engine.implication import condition_json, obligation_json
 from malachi_model.checker.prove.engine.paths import ExcludedError, using_draw
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.versions.patching import clear_caches
 from malachi_model.spec.commands import Command

@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.registry import PROVED_INVARIANTS
 from malachi_model.spec.laws import contracts

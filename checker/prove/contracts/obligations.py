@@ -3,7 +3,7 @@
 from functools import partial
 from typing import get_args
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.prove.contracts import calls, services
 from malachi_model.checker.prove.contracts.arbitrary import Bounds
 from malachi_model.checker.prove.contracts.judging import Obligation

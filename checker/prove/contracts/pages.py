@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.contracts.arbitrary import Drawn, integer, pick
 from malachi_model.checker.prove.contracts.judging import (
     Case,
@@ -25,6 +24,7 @@ from malachi_model.checker.prove.contracts.streams import (
     unread_record,
 )
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, tuple_of_runs
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import reading
 from malachi_model.spec.laws import reading as invariants

@@ -42,10 +42,9 @@ PROVER_FILES = tuple(
     f"{folder}/{name}.py"
     for folder, names in {
         "spec": "commands ideal maps replies truth values vocabulary",
-        "checker/model/malachi/calls": "calls event_recorder events rules",
-        "checker/model/malachi/invariants": (
-            "bindings projection queries single_commands subjects table"
-        ),
+        "checker/calls": "calls event_recorder events",
+        "checker/rules": "rules",
+        "checker/invariants": "bindings projection queries single_commands subjects table",
         "checker/prove/engine": "integers loops paths proxies solving stand_ins",
         "checker/prove/contracts": _OF_PROOF,
     }.items()

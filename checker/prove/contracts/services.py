@@ -2,11 +2,9 @@
 
 from collections.abc import Collection, Iterator, Mapping
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
-from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.queries import Queries
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.queries import Queries
 from malachi_model.checker.prove.contracts.arbitrary import (
     KEYS,
     SIBLING,
@@ -28,6 +26,8 @@ from malachi_model.checker.prove.contracts.judging import (
     checks_of,
     the_proof_covers_the_result,
 )
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
+from malachi_model.checker.rules.rules import NOW, Rules
 from malachi_model.reference import calling, vnodes
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Latch, Log

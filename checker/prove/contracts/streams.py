@@ -14,7 +14,6 @@ The documented rules need two premises, which Malachi does not keep:
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     Bounds,
     Drawn,
@@ -26,6 +25,7 @@ from malachi_model.checker.prove.contracts.arbitrary import (
 )
 from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, RunTuple, lazy_map
+from malachi_model.checker.rules.first_topic import BROKERS, TOPIC
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.spec.laws.repairs import a_view_is_as_the_proof_of_pages_assumes
 from malachi_model.spec.maps import Map

@@ -4,8 +4,6 @@ import gc
 from collections.abc import Callable, Collection
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules, with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.guards import edited_constants, edited_modules
@@ -22,6 +20,8 @@ from malachi_model.checker.prove.contracts.record import Record, module_named
 from malachi_model.checker.prove.engine.branches import probing
 from malachi_model.checker.prove.engine.solving import Solver
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.rules.rules import Rules, with_changes
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.tracing import noting_first_calls
 

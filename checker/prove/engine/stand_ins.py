@@ -17,8 +17,7 @@ from operator import methodcaller
 from types import MethodType
 from typing import Any, ClassVar, NoReturn, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
-from malachi_model.checker.model.malachi.invariants.projection import (
+from malachi_model.checker.invariants.projection import (
     IdentityCached,
     journal_of,
     listing_in,
@@ -32,6 +31,7 @@ from malachi_model.checker.prove.engine.integers import (
 from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
 from malachi_model.checker.support.checkouts import SCOPED, module_name
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import producing, reading, store
@@ -282,7 +282,7 @@ class LazySeen:
 KEEPING = tuple(
     f"malachi_model.{each.replace('/', '.')}."
     for each in (
-        "checker/model/malachi/invariants",
+        "checker/invariants",
         "checker/model/malachi/guarantees",
         *SCOPED,
         "checker/prove",

@@ -16,10 +16,13 @@ Role = Literal["checker", "messenger", "subject"]
 
 _CHECKER = tuple(
     f"malachi_model.checker.{folder}."
-    for folder in ("commands", "library", "machine", "prove", "search", "support", "versions")
+    for folder in (
+        *("check", "commands", "library", "machine", "overrides"),
+        *("prove", "search", "support", "versions"),
+    )
 )
 _MESSENGERS = (
-    "malachi_model.checker.machine.questions",
+    "malachi_model.checker.machine.user_code.questions",
     "malachi_model.spec.typed",
     "malachi_model.spec.maps",
     "malachi_model.spec.values",

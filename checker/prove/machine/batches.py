@@ -27,7 +27,7 @@ SINGLE_RECORDS = "needs the single records of a batch of unknown size"
 NEEDS_VALUE = "needs the value of a record within a batch of unknown size"
 KNOWN_OF_A_RECORD = ("key", "headers", "timestamp", "offset", "__class__")
 """`isinstance` asks for the last."""
-COUNTING = ("malachi_model.reference.", "malachi_model.checker.model.malachi.defects.", OWN_RULES)
+COUNTING = ("malachi_model.reference.", "malachi_model.checker.defects.", OWN_RULES)
 """The modules whose `len` and `enumerate` count the records of a run."""
 
 

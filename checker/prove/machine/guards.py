@@ -16,8 +16,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any, NoReturn
 
-from malachi_model.checker.machine.numbering import Numbering
-from malachi_model.checker.machine.traced_state import traced_class
+from malachi_model.checker.machine.searching.numbering import Numbering
+from malachi_model.checker.machine.searching.traced_state import traced_class
 from malachi_model.checker.prove.engine.integers import (
     NotSymbolicError,
     Number,

@@ -28,7 +28,7 @@ from malachi_model.spec.vocabulary import Range, RangeId, Segment, SegmentId
 PAGED = "may depend on where a page ends, within a batch of unknown size"
 ALIKE_IN_ALL_PAGES = (Frontend, View, Metadata, Range, RangeId, Segment, SegmentId, Log, Map, str)
 WIRING = (
-    "malachi_model.checker.model.malachi.calls.rules",
+    "malachi_model.checker.rules.rules",
     "malachi_model.checker.machine.scopes.machine_defects",
 )
 """The modules that only pass a call on to a rule."""

@@ -20,7 +20,7 @@ from hashlib import sha256
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
-from malachi_model.checker.machine.plumbing import code_without_docstrings
+from malachi_model.checker.machine.steps.plumbing import code_without_docstrings
 from malachi_model.checker.prove.machine.askers import line_of, role_of
 from malachi_model.checker.prove.machine.each_record import lines_for_each_record
 from malachi_model.checker.prove.machine.subject import REFERENCE, is_own

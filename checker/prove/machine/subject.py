@@ -17,7 +17,7 @@ from functools import cache
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
-from malachi_model.checker.machine.user_sources import syntax_of
+from malachi_model.checker.machine.user_code.user_sources import syntax_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.rule_errors import OWN_RULES, PACKAGE
 from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence, TopicName

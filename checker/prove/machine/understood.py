@@ -16,7 +16,7 @@ from logging import Logger, LoggerAdapter
 from types import ModuleType
 from typing import Any
 
-from malachi_model.checker.machine.user_sources import syntax_of
+from malachi_model.checker.machine.user_code.user_sources import syntax_of
 from malachi_model.checker.prove.machine.askers import line_of
 from malachi_model.checker.prove.machine.plain_keys import UNRESOLVED, doubt_of_key, taken_apart
 from malachi_model.checker.prove.machine.subject import Subject, is_own

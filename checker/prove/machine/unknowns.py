@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Self
 
-from malachi_model.checker.machine.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
+from malachi_model.checker.machine.settings.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.machine.batches import Batches

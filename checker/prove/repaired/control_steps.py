@@ -16,8 +16,7 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.invariants import abstract_log
+from malachi_model.checker.invariants import abstract_log
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.invariant import NO_COPY, Lifetime
@@ -39,6 +38,7 @@ from malachi_model.checker.prove.repaired.symbols import (
     broker_numbers,
     entry_of,
 )
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.checker.support.formulas import (
     all_of,
     any_of,

@@ -19,10 +19,9 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
-from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon
+from malachi_model.checker.calls.unread_fields import UNREAD
+from malachi_model.checker.invariants import abstract_log
+from malachi_model.checker.invariants.abstract_log import Horizon
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.engine.stand_ins import LazyMap, lazy_map, lazy_roll, symbolic_len
 from malachi_model.checker.prove.repaired import (
@@ -42,6 +41,7 @@ from malachi_model.checker.prove.repaired.scenes import (
     view_with,
 )
 from malachi_model.checker.prove.repaired.symbols import broker_number, broker_numbers, entry_of
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.checker.support.formulas import ascending, equal
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead

@@ -19,7 +19,7 @@ from pkgutil import iter_modules
 from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
-from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.calls.unread_fields import UNREAD
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError, active_draw
 from malachi_model.checker.prove.engine.stand_ins import LazyMap, LazyRanges

@@ -11,11 +11,11 @@ is 1, typed so that it can be an offset, a size or a time.
 from collections.abc import Mapping
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
-from malachi_model.checker.model.malachi.invariants import abstract_log
+from malachi_model.checker.invariants import abstract_log
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.control_steps import IS_A_STEP
 from malachi_model.checker.prove.repaired.scenes import FIRST_VIEW, Scene, Step
+from malachi_model.checker.rules.first_topic import BROKERS, TOPIC
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.frontend import Frontend, Options

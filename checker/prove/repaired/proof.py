@@ -9,7 +9,6 @@ from inspect import isfunction, isgeneratorfunction, unwrap
 from types import FunctionType
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import (
     NEVER_TAKEN,
@@ -39,6 +38,7 @@ from malachi_model.checker.prove.repaired import (
 from malachi_model.checker.prove.repaired.invariant import Part, segment_facts
 from malachi_model.checker.prove.repaired.scenes import Scene, Step, any_integer, lifetime_of
 from malachi_model.checker.prove.repaired.symbols import symbolic_ids, symbolic_records
+from malachi_model.checker.rules.rules import RAFT, Rules, with_changes
 from malachi_model.checker.support.formulas import smtlib
 from malachi_model.checker.versions.tracing import noting_first_calls
 from malachi_model.reference import commanding

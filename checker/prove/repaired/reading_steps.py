@@ -9,9 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, partial
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon
+from malachi_model.checker.invariants import abstract_log
+from malachi_model.checker.invariants.abstract_log import Horizon
 from malachi_model.checker.prove.engine.edited_branches import edited_probes
 from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.repaired import invariant
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.repaired.scenes import (
     view_with,
 )
 from malachi_model.checker.prove.repaired.symbols import broker_number
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.checker.support.formulas import (
     all_of,
     ascending,

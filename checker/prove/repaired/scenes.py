@@ -16,8 +16,6 @@ from functools import cache, lru_cache
 from itertools import pairwise
 from typing import Any, TypeVar, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC, first_view
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.engine.integers import Number, unknown
 from malachi_model.checker.prove.engine.paths import Draw
@@ -48,6 +46,8 @@ from malachi_model.checker.prove.repaired.symbols import (
     record_run,
     runs_of,
 )
+from malachi_model.checker.rules.first_topic import TOPIC, first_view
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,

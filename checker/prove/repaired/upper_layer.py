@@ -1,7 +1,7 @@
 """The upper layer of the proof: an invariant of the abstract log, and its induction.
 
 Each condition holds of all segments and ranges, however many there are. The steps are those of
-`model/malachi/invariants/abstract_log.py`. One arbitrary frontend and range stand for all.
+`invariants/abstract_log.py`. One arbitrary frontend and range stand for all.
 
 An `Entry` is a segment as the control plane lists it, and a `Block` is a range with the keys from
 `low` up to `high`. A `Horizon` is the newest segment that the frontend knows, and the offset
@@ -17,8 +17,8 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple, get_type_hints
 
-from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.model.malachi.invariants.abstract_log import (
+from malachi_model.checker.invariants import abstract_log
+from malachi_model.checker.invariants.abstract_log import (
     Block,
     Entry,
     Horizon,

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from textwrap import fill
 from typing import Any
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED, missing_repairs

@@ -49,7 +49,7 @@ def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> It
 
 def is_of_harm(invariant: str) -> bool:
     """Return whether an invariant of the larger models is about what clients are told."""
-    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
+    from malachi_model.checker.invariants.of_harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
 
     return invariant in INVARIANTS
 

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.machine.budgets import ANY, BUDGETED
-from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in
-from malachi_model.checker.machine.model import is_only_at_rest
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.searching.model import is_only_at_rest
+from malachi_model.checker.machine.settings.budgets import ANY, BUDGETED
+from malachi_model.checker.machine.settings.liveness import built_in_pairs, lacking_in
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import click
 
 from malachi_model.checker.commands.options import format_option
+from malachi_model.checker.findings.searches import recorded_checklist
 from malachi_model.checker.model.malachi.counterexamples.assumptions import assumption_named
 from malachi_model.checker.report.common.endings import (
     end_listing,
@@ -16,7 +17,6 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.known_bugs.findings_searches import recorded_checklist
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 
 PARTS = shipped_toml("malachi_model.extensions.archive.assumptions", "checklist.toml")["part"]

@@ -8,11 +8,11 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Appending
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import model_with
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.rules.rules import Appending
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.extensions.archive.mechanisms.stepping import relabel

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import combinations
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC, segment_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import give_up_batch
 from malachi_model.extensions.archive.mechanisms.rolling import FENCE, fence_log

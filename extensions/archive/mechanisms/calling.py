@@ -11,8 +11,10 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import (
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.subjects import commands_in
+from malachi_model.checker.invariants.table import unanswered_names, with_unanswered
+from malachi_model.checker.rules.first_topic import (
     BROKERS,
     FOUR_BROKERS,
     TOPIC,
@@ -20,9 +22,7 @@ from malachi_model.checker.model.malachi.calls.first_topic import (
     rack_attributes,
     segment_of,
 )
-from malachi_model.checker.model.malachi.calls.rules import NOW, Delivery, Rules
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in
-from malachi_model.checker.model.malachi.invariants.table import unanswered_names, with_unanswered
+from malachi_model.checker.rules.rules import NOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     ControlPlane,

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.subjects import effects_of
 from malachi_model.checker.model.malachi.cluster.formatting import cursor_text
-from malachi_model.checker.model.malachi.invariants.subjects import effects_of
+from malachi_model.checker.rules.first_topic import TOPIC
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     ControlPlane,

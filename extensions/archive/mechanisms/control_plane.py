@@ -1,7 +1,7 @@
 """The control plane that steps talk to, and the calls that several behaviours make."""
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.rules import Delivery, Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.rules.rules import Delivery, Rules
 from malachi_model.extensions.archive.mechanisms.variables import topic_listing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View

@@ -16,9 +16,9 @@ events.
 from collections.abc import Hashable, Iterator
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC, segment_of
-from malachi_model.checker.model.malachi.calls.rules import (
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.rules.first_topic import TOPIC, segment_of
+from malachi_model.checker.rules.rules import (
     NOW,
     Rules,
     ignore_fenced_followers,

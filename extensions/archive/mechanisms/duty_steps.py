@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.rules import (
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.table import unanswered_names
+from malachi_model.checker.rules.rules import (
     Delivery,
     Rules,
 )
-from malachi_model.checker.model.malachi.invariants.table import unanswered_names
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import ControlPlane
 from malachi_model.extensions.archive.mechanisms.orders import describe

@@ -7,8 +7,7 @@ call, `f1/s0` a fence, `s0` all copies of a segment, and `b1.s0` one broker's co
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import fields
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE
-from malachi_model.checker.model.malachi.calls.rules import NOW
+from malachi_model.checker.invariants.projection import listing_in, seen_by
 from malachi_model.checker.model.malachi.cluster.formatting import (
     Words,
     cursor_text,
@@ -20,7 +19,8 @@ from malachi_model.checker.model.malachi.cluster.formatting import (
     values_text,
 )
 from malachi_model.checker.model.malachi.cluster.state import segment_name
-from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
+from malachi_model.checker.rules.first_topic import RANGE
+from malachi_model.checker.rules.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.extensions.archive.mechanisms.orders import describe, segment_in_words
 from malachi_model.extensions.archive.mechanisms.variables import (

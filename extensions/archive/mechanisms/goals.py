@@ -10,12 +10,12 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
-from malachi_model.checker.model.malachi.invariants.projection import (
+from malachi_model.checker.invariants.projection import (
     catalog_of,
     listing_in,
     seen_by,
 )
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC, segment_of
 from malachi_model.checker.search.model import Goal, Parts
 from malachi_model.extensions.archive.mechanisms.control_plane import PAST
 from malachi_model.extensions.archive.mechanisms.losing import is_orphan

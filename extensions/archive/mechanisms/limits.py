@@ -11,8 +11,8 @@ split or merge, and `f1/s0` its fence of segment 0.
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.first_topic import segment_of
-from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Rules
+from malachi_model.checker.rules.first_topic import segment_of
+from malachi_model.checker.rules.rules import NOW, WINDOW, Rules
 from malachi_model.checker.search.model import Limit
 from malachi_model.extensions.archive.mechanisms.producing import BatchSteps
 from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings

@@ -3,9 +3,9 @@
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import segment_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.rules.first_topic import segment_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     ControlPlane,

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
     BindTopicPolicy,

@@ -9,10 +9,10 @@ it `writes`.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Delivery, Rules
-from malachi_model.checker.model.malachi.invariants.table import HEARING, unanswered_names
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.table import HEARING, unanswered_names
+from malachi_model.checker.rules.first_topic import TOPIC
+from malachi_model.checker.rules.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     ControlPlane,

@@ -12,9 +12,9 @@ from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
 from typing import cast
 
-from malachi_model.checker.model.common.scopes_file import error_at
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
-from malachi_model.checker.model.malachi.invariants.projection import listing_in, sources_of
+from malachi_model.checker.invariants.projection import listing_in, sources_of
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
+from malachi_model.checker.scope_files.scopes_file import error_at
 from malachi_model.checker.search.model import Model, ProgressGoal
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings

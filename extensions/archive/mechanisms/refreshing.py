@@ -7,10 +7,10 @@ takes the variables that its step `reads`, and its outcome holds the new values 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.projection import IdentityCached
+from malachi_model.checker.rules.first_topic import TOPIC
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.extensions.archive.mechanisms.stepping import Outcomes, done, fault, step

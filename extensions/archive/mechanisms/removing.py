@@ -7,7 +7,7 @@ current pass, `view` the control plane, and `ups` says which brokers are up.
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import LATER, ControlPlane
 from malachi_model.extensions.archive.mechanisms.duty_steps import DROP, IDLE, DutySteps

@@ -8,10 +8,10 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
-from malachi_model.checker.model.malachi.calls.rules import NOW, Delivery, RangeIds, Rules
-from malachi_model.checker.model.malachi.invariants.table import RESHAPING, unanswered_names
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.table import RESHAPING, unanswered_names
+from malachi_model.checker.rules.first_topic import BROKERS, TOPIC
+from malachi_model.checker.rules.rules import NOW, Delivery, RangeIds, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import ControlPlane
 from malachi_model.extensions.archive.mechanisms.rolling import FENCE, fence_primary

@@ -8,10 +8,10 @@ A rule's outcome has the new values of the variables that its step `writes`.
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
-from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Delivery, Rules
-from malachi_model.checker.model.malachi.invariants.table import unanswered_names
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.table import unanswered_names
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC, segment_of
+from malachi_model.checker.rules.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     PAST,

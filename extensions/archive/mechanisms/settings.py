@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS
+from malachi_model.checker.rules.first_topic import BROKERS
 from malachi_model.extensions.archive.mechanisms.orders import Order, describe
 from malachi_model.extensions.archive.mechanisms.variables import (
     SPARE,

@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.step_events import event_kinds, events_in
-from malachi_model.checker.model.malachi.cluster.search.state_invariants import ControlState
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.for_search import (
+from malachi_model.checker.calls.step_events import event_kinds, events_in
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.for_search import (
     ModelView,
     with_search_invariants,
 )
-from malachi_model.checker.model.malachi.invariants.projection import IdentityCached, sources_of
-from malachi_model.checker.model.malachi.invariants.queries import Need
+from malachi_model.checker.invariants.projection import IdentityCached, sources_of
+from malachi_model.checker.invariants.queries import Need
+from malachi_model.checker.model.malachi.cluster.search.state_invariants import ControlState
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings

@@ -7,8 +7,8 @@ from operator import call, not_
 from types import MappingProxyType, NoneType
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.step_events import Done
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.calls.step_events import Done
 from malachi_model.checker.search.model import Guard, Outcome, Rule, Step
 from malachi_model.extensions.archive.mechanisms.variables import Answered, Fence, Held, Sent
 from malachi_model.spec.values import replace

@@ -4,9 +4,9 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import segment_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.rules.first_topic import segment_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.extensions.archive.mechanisms.stepping import Outcomes, done, fault, step

@@ -7,13 +7,13 @@ equal, and the search visits only one.
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.projection import (
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.projection import (
     IdentityCached,
     blocks_in,
     segments_in,
 )
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Log

@@ -9,11 +9,11 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
-from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.projection import listing_in
 from malachi_model.checker.model.malachi.cluster.state import segment_name
-from malachi_model.checker.model.malachi.invariants.projection import listing_in
+from malachi_model.checker.rules.first_topic import BROKERS, TOPIC
+from malachi_model.checker.rules.rules import NOW, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.extensions.archive.mechanisms.control_plane import (
     ControlPlane,

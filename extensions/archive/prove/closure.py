@@ -13,14 +13,14 @@ from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
-from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.calls.unread_fields import UNREAD
 from malachi_model.checker.prove.engine.stand_ins import (
     LazyMap,
     LazyRanges,
     LazyTuple,
     symbolic_len,
 )
+from malachi_model.checker.rules.first_topic import RANGE, TOPIC
 from malachi_model.extensions.archive.mechanisms import variables
 from malachi_model.extensions.archive.prove.start_states import (
     FIRST_VIEW,

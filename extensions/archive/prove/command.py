@@ -5,7 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.reports.arguments import (
     exact_defect_name,
@@ -16,6 +15,7 @@ from malachi_model.checker.prove.reports.arguments import (
 from malachi_model.checker.prove.reports.checklists import THEOREMS, obligation_items, with_defect
 from malachi_model.checker.prove.reports.obligation_runs import prove_all
 from malachi_model.checker.prove.reports.outcome import ProofOutcome
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import Format

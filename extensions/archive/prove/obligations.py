@@ -27,10 +27,10 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, cast
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, segment_of
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
+from malachi_model.checker.calls.event_recorder import Recorder
 from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.rules.first_topic import RANGE, segment_of
+from malachi_model.checker.rules.rules import REFERENCE, Rules
 from malachi_model.extensions.archive.mechanisms.variables import (
     Reading,
     stored_in,

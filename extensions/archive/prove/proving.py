@@ -36,18 +36,18 @@ from itertools import combinations
 from types import ModuleType
 from typing import cast
 
-from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE, segment_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.invariants.bindings import bindings_of
-from malachi_model.checker.model.malachi.invariants.projection import seen_by
-from malachi_model.checker.model.malachi.invariants.queries import Queries
+from malachi_model.checker.calls.event_recorder import Recorder
+from malachi_model.checker.invariants.bindings import bindings_of
+from malachi_model.checker.invariants.projection import seen_by
+from malachi_model.checker.invariants.queries import Queries
 from malachi_model.checker.prove.engine.implication import NEVER_TAKEN, wall_seconds
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.loops import watching_loops
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
+from malachi_model.checker.rules.first_topic import RANGE, segment_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
 from malachi_model.extensions.archive.mechanisms.variables import (

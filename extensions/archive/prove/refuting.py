@@ -12,11 +12,11 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES, Refutation
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.reports.outcome import MOST_STATES, Reach
+from malachi_model.checker.rules.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace

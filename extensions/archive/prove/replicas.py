@@ -13,11 +13,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.checker.prove.engine.stand_ins import RunTuple, run_of, symbolic_len
 from malachi_model.checker.prove.repaired.symbols import RunList, record_run, symbolic_records
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC, segment_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.extensions.archive.mechanisms.variables import (
     Copies,
     stored_in,

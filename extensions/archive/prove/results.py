@@ -3,7 +3,6 @@
 from collections.abc import Hashable, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
 from malachi_model.checker.prove.engine.implication import (
     condition_json,
     obligation_json,
@@ -11,6 +10,7 @@ from malachi_model.checker.prove.engine.implication import (
 from malachi_model.checker.prove.engine.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, symbolic_lengths
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
+from malachi_model.checker.rules.rules import REFERENCE, Rules
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import differences
 from malachi_model.checker.support.differences import shown as words

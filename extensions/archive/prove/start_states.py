@@ -19,13 +19,6 @@ from collections.abc import Sequence as ManyOf
 from dataclasses import dataclass, replace
 from typing import cast
 
-from malachi_model.checker.model.malachi.calls.first_topic import (
-    BROKERS,
-    RANGE,
-    TOPIC,
-    first_view,
-    segment_of,
-)
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.stand_ins import (
     AnyRun,
@@ -35,6 +28,13 @@ from malachi_model.checker.prove.engine.stand_ins import (
     lazy_roll,
     lazy_tuple,
     run_of,
+)
+from malachi_model.checker.rules.first_topic import (
+    BROKERS,
+    RANGE,
+    TOPIC,
+    first_view,
+    segment_of,
 )
 from malachi_model.checker.search.model import Step
 from malachi_model.extensions.archive.mechanisms.producing import BatchSteps

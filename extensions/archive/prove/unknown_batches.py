@@ -11,9 +11,9 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from functools import partial
 from typing import Any, cast
 
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.projection import IdentityCached
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
 from malachi_model.checker.prove.engine.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.engine.stand_ins import (

@@ -7,8 +7,8 @@ budgets of faults, restarts and expiries.
 
 from collections.abc import Collection, Hashable
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, first_view
-from malachi_model.checker.model.malachi.calls.rules import (
+from malachi_model.checker.rules.first_topic import BROKERS, first_view
+from malachi_model.checker.rules.rules import (
     NOW,
     REFERENCE,
     Rules,

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 
-from malachi_model.checker.model.common.scopes_file import (
+from malachi_model.checker.model.malachi.scopes.malachi_settings import BOUNDS_OF_A_SCRIPT, COUNTS
+from malachi_model.checker.scope_files.scopes_file import (
     Table,
     out_of_bounds,
     type_mistakes,
     unknown_words,
 )
-from malachi_model.checker.model.malachi.scopes.malachi_settings import BOUNDS_OF_A_SCRIPT, COUNTS
 from malachi_model.extensions.archive.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.extensions.archive.mechanisms.variables import Left, Troubles
 

@@ -5,11 +5,6 @@ from collections.abc import Callable, Mapping
 from functools import cache, partial
 from typing import Any
 
-from malachi_model.checker.model.common.scopes_file import Table, error_at
-from malachi_model.checker.model.malachi.scopes.name_parts import (
-    AUTHORITATIVE,
-    parse_name,
-)
 from malachi_model.checker.model.malachi.scopes.naming import (
     counterexamples_among,
     is_scripted,
@@ -18,6 +13,11 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     scope_entry,
     settings_among,
 )
+from malachi_model.checker.scope_files.name_parts import (
+    AUTHORITATIVE,
+    parse_name,
+)
+from malachi_model.checker.scope_files.scopes_file import Table, error_at
 from malachi_model.checker.support.values import with_tuples
 from malachi_model.extensions.archive.mechanisms.calling import COMMANDED
 from malachi_model.extensions.archive.mechanisms.goals import scope_kind

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.common.scopes_file import Table
 from malachi_model.checker.model.malachi.scopes.idle_faults import Allowed
 from malachi_model.checker.model.malachi.scopes.small_models import SmallModels
+from malachi_model.checker.scope_files.scopes_file import Table
 from malachi_model.checker.search.model import Parts
 from malachi_model.extensions.archive.mechanisms.formatting import (
     format_one_range,

@@ -8,11 +8,11 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.scopes.naming import is_archived
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions.invariant_files import InvariantFiles
 from malachi_model.extensions.archive.scopes.naming import settings_by_name

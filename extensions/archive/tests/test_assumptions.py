@@ -12,6 +12,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.findings.areas import scope_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     assumption_named,
@@ -23,7 +24,6 @@ from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.known_bugs.findings_areas import scope_of
 from malachi_model.extensions.archive.assumptions import command
 from malachi_model.extensions.archive.assumptions.dropping import with_duplicates
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from malachi_model.checker.judging.file_verdicts import JudgeOutcome
-from malachi_model.checker.judging.inputs import Input
+from malachi_model.checker.judge.file_verdicts import JudgeOutcome
+from malachi_model.checker.judge.inputs import Input
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.wording import printable
 from malachi_model.extensions.observe.histories import history_report

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.judging.file_verdicts import JudgeOutcome
+from malachi_model.checker.judge.file_verdicts import JudgeOutcome
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.job_logs import without_commands

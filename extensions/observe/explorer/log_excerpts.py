@@ -12,8 +12,8 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import PurePath
 
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.wording import counted, id_text, in_brief
 from malachi_model.extensions.observe.explorer.excerpts import Excerpt, Frame
 from malachi_model.extensions.observe.explorer.logged_state import LoggedState, stamps_of

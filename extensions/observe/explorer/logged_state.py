@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import groupby
 
-from malachi_model.checker.model.common.terms import Term, count
+from malachi_model.checker.json_codecs.terms import Term, count
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.checks.stores import copy_after
 from malachi_model.extensions.observe.logs.formats import log_format

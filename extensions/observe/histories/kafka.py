@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.common.terms import as_text
+from malachi_model.checker.json_codecs.terms import as_text
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.observe.histories import anomalies, offsets

@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, ClassVar, Literal, NamedTuple, cast, get_args
 
-from malachi_model.checker.model.common.terms import as_text
+from malachi_model.checker.json_codecs.terms import as_text
 from malachi_model.extensions.observe.histories.anomalies import HistoryClient, Outcome
 from malachi_model.extensions.observe.histories.history_files import (
     Cutoff,

@@ -14,8 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
+from malachi_model.checker.calls.recording_codecs import codec_for
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.histories.anomalies import Anomaly
 from malachi_model.extensions.observe.histories.native import parse_cursor

@@ -16,14 +16,14 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
 from math import inf
 
-from malachi_model.checker.model.common.terms import MalformedError, count, field, text, wrong_value
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls.environment import (
     CommandEffect,
     ReadEffect,
     ReplicateEffect,
 )
-from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
+from malachi_model.checker.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.json_codecs.terms import MalformedError, count, field, text, wrong_value
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.calls import stamped
 from malachi_model.extensions.observe.logs.calls.effects import parse_call

@@ -15,8 +15,8 @@ from random import Random
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.judging import recordings
-from malachi_model.checker.judging.inputs import detect_input
+from malachi_model.checker.judge import recordings
+from malachi_model.checker.judge.inputs import detect_input
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.pipes import CallbackStream
 from malachi_model.extensions.observe.logs.reading.lines import events_from_lines

@@ -12,7 +12,7 @@ from malachi_model.checker.library.arguments import (
     topic_name,
     well_formed,
 )
-from malachi_model.checker.library.result_types import fits, type_text, wrong_field
+from malachi_model.checker.overrides.result_types import fits, type_text, wrong_field
 from malachi_model.extensions.target.model.simulator.new_requests import new_fields
 from malachi_model.extensions.target.model.simulator.nodes import Roles
 from malachi_model.reference.target.messages import AddBroker, Commit, Operation, Produce

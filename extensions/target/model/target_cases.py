@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, assert_never
 
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, fields, text
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError, in_step
 from malachi_model.checker.model.cases.case_types import CasePlayer, CaseResult, Heading, TargetCase
-from malachi_model.checker.model.common.terms import MalformedError, Term, fields, text
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.target.model.defects.catalogue import (
     TARGET_DEFECTS,

@@ -5,7 +5,7 @@ import selectors
 import socket
 from contextlib import ExitStack
 
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.extensions.target.runtime import wire
 from malachi_model.extensions.target.runtime.wire import Body, Envelope, HostError, Inspected
 from malachi_model.reference.target import messages as m

@@ -15,8 +15,8 @@ from typing import Literal
 
 import orjson
 
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.extensions.target.runtime.database import DATABASE, LOG, SET_ASIDE, sync

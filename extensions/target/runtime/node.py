@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.extensions.target.model.formats.envelopes import RECEIVED
 from malachi_model.extensions.target.model.simulator.nodes import Event, Node, Roles

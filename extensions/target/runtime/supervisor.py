@@ -24,7 +24,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, write_file
 from malachi_model.checker.support.processes import REQUEST, SIGNALS, fork

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.common.wire_codecs import Codec
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import MalformedError
+from malachi_model.checker.json_codecs.wire_codecs import Codec
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.extensions.target.model.formats.cached_codecs import CachedCodecs
 from malachi_model.reference.target.messages import Inventory, Message

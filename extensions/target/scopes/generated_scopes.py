@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any
 
-from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.scope_files.scope_levels import Level
 
 Table = Mapping[str, Any]
 COLUMNS = ("starts", "pairs", "faults")

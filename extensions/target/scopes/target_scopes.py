@@ -7,13 +7,13 @@ from typing import Any
 
 from malachi_model.checker.machine.scopes.lookup import with_record
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scopes_file import (
+from malachi_model.checker.model.scopes.scope_kinds import ScopeKind
+from malachi_model.checker.scope_files.scopes_file import (
     Table,
     error_at,
     listed_entries,
     read_entries_of,
 )
-from malachi_model.checker.model.scopes.scope_kinds import ScopeKind
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.values import with_tuples
 from malachi_model.extensions.target.model.scopes.bounds import Bounds, LineError

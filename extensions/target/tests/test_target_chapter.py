@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from extensions.target.tests.support.target_chapter import CHAPTER, derived_files
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
+from malachi_model.checker.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.report.lookup.spec_lookup import find
 from malachi_model.extensions.target.model.playing import (
     deadlines,

@@ -20,19 +20,19 @@ from malachi_model.checker.commands.options import (
     protocol_name_options,
     with_option,
 )
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.machine.scopes.lookup import IN_FILE
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
-from malachi_model.checker.model.common.scopes_file import read_entries_of
-from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scopes import repaired_scope
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.protocols.protocols import TODAY, protocol_of
+from malachi_model.checker.scope_files.scopes_file import read_entries_of
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc

@@ -12,8 +12,8 @@ from itertools import pairwise
 from operator import getitem
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (

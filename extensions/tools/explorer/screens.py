@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.bugs.protocol_bugs import protocol_bug_of
+from malachi_model.checker.invariants.of_harm import INVARIANTS as GUARANTEES
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.cases.case_types import Violated
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import KnownCounterexample
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.malachi.runs.marked_steps import Change, marked_run

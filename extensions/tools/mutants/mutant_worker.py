@@ -22,8 +22,8 @@ from _pytest import runner
 from _pytest.runner import runtestprotocol
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.checkouts import FOLDERS, folders_named
 from malachi_model.checker.support.pool import Serve

@@ -18,9 +18,9 @@ from subprocess import run
 import networkx as nx
 import pydot
 
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.moves import Acting
 from malachi_model.checker.machine.scopes.machine_scopes import start_of
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.machine.steps.moves import Acting
 from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
@@ -314,8 +314,6 @@ def imported_packages(root: Path, page: Path) -> Iterator[str]:
 
 def package_name(root: Path, words: tuple[str, ...]) -> str:
     """Return the dotted name of a module's package, cut to at most two components."""
-    if words[:3] == ("checker", "machine", "scopes"):  # that layer lies between two of the models
-        return "checker.model"
     if words[:2] == ("reference", "releases"):  # they lie between the rules and `variants.py`
         return "reference"
     first = words[:2]

@@ -6,16 +6,16 @@ from itertools import groupby
 
 from docutils import nodes
 
+from malachi_model.checker.bugs.bugs import FIRST, OPEN_BUGS
 from malachi_model.checker.conform.frontend.formats.event_stream import RunEvents
 from malachi_model.checker.model.cases.deviations import known_deviations
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import FIRST, OPEN_BUGS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report.lookup.spec_lookup import find
 from malachi_model.checker.report.malachi.bugs import bug_overview, stories
 from malachi_model.checker.report.malachi.bugs.bug_overview import bug_count_sentence, facts_of
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, lessons, target_lessons
 from malachi_model.extensions.tools.pages.diagrams import GraphDrawing, render_svg
 from malachi_model.extensions.tools.site import table_rows

@@ -4,17 +4,17 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.conform.frontend.scenarios.arguments import ARGUMENTS, DRAWN
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.common.endings import exit_code_for_gaps
 from malachi_model.checker.report.lookup.citations import ROOT, require_checkout
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted

@@ -13,10 +13,10 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_of

@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypedDict
 
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.contracts.names import invariant_names
 from malachi_model.checker.report.common.endings import (
     DOCUMENTED,

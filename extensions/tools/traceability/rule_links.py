@@ -12,7 +12,7 @@ from html import escape
 from pathlib import Path
 from typing import Literal, get_args
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.report.common.endings import exit_code_for_gaps
 from malachi_model.checker.report.lookup.citations import (

@@ -177,7 +177,7 @@ def test_a_scope_without_a_recorded_size_is_never_left_out(plan, monkeypatch):
     "folder",
     [
         "spec/laws",
-        "checker/model/malachi/defects",
+        "checker/defects",
         "extensions/target/model/invariants",
         "extensions/target/model/defects",
     ],

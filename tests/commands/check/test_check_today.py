@@ -12,17 +12,12 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS, OPEN_BUGS
+from malachi_model.checker.bugs.plan import step_of
+from malachi_model.checker.bugs.today import BROKEN_BY_CODE_BUG
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, OPEN_BUGS
-from malachi_model.checker.model.malachi.bugs.plan import step_of
-from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
-from malachi_model.checker.model.malachi.calls.rules import with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import (
-    rules_for_callers,
-    todays_rules_with,
-)
+from malachi_model.checker.findings.budgets import budget_showing
 from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -38,8 +33,13 @@ from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY, protocol_of_release
 from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.rules.rules import with_changes
+from malachi_model.checker.rules.todays_rules import (
+    rules_for_callers,
+    todays_rules_with,
+)
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.reference.releases import OLDEST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged

@@ -13,8 +13,8 @@ import pytest
 from malachi_model.checker.check import run as running
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.extensions.target.commands.protocol import TARGET_RUNS

@@ -15,9 +15,9 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.outputs.junit_files import is_red, schema_errors
 from tests.support.outputs.schemas import validator

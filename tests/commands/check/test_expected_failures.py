@@ -7,11 +7,11 @@ from junitparser import JUnitXml
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.ci_formats import escape
 from malachi_model.checker.support.exits import Exit
 from tests.support.outputs.junit_files import is_red, schema_errors

@@ -12,11 +12,11 @@ from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.select import select
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes import machine_harms
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import RUNS
 from malachi_model.checker.prove.machine.search import SymbolicSearch
 from malachi_model.checker.report.searches.search_verdicts import judge_search
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Checklist, Failed, Passed, conclude

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from malachi_model.checker.check.summary import LOSSES
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.bindings import all_invariants
 from testbed.checkouts import Checkout
 
 pytestmark = pytest.mark.slow
@@ -24,7 +24,8 @@ OTHER_MODELS = (
     "spec.laws.",
     "extensions.target.model.",
     "checker.model.scopes.scopes",
-    "checker.model.malachi.bugs.",
+    "checker.bugs.bugs",
+    "checker.bugs.protocol_bugs",
     "checker.model.malachi.cluster.",
     "checker.model.malachi.guarantees.",
     "extensions.archive.mechanisms.",
@@ -33,7 +34,8 @@ OLDER_MODELS = (
     *(f"malachi.{it}" for it in ("cluster", "guarantees", "random", "defects")),
     *(
         "malachi_model.extensions.archive.mechanisms",
-        "malachi.invariants.",
+        "malachi_model.checker.defects.",
+        "malachi_model.checker.invariants.",
         "malachi.scopes.naming",
         "scopes.scopes",
     ),
@@ -49,7 +51,7 @@ def test_a_passing_search_loads_no_other_model(tmp_path):
 
         loaded = {it.removeprefix("malachi_model.") for it in done.stdout.splitlines()[-1].split()}
         assert (", cached" in done.stdout) == is_cached
-        assert "checker.machine.model" in loaded
+        assert "checker.machine.searching.model" in loaded
         assert {it for it in loaded if it.startswith(OTHER_MODELS)} == set()
         assert "llvmlite" not in loaded  # this cache has no machine code
 
@@ -95,7 +97,7 @@ def copy(tmp_path_factory):
         ("reference/producing.py", "produce_plan"),
         ("reference/machine/actions.py", "produce"),
         ("reference/machine/state.py", "require"),
-        ("checker/machine/traced_search.py", "_has_only_known_checks"),
+        ("checker/machine/searching/traced_search.py", "_has_only_known_checks"),
     ],
 )
 def test_an_edit_of_code_that_the_search_runs_leads_to_a_new_search(copy, name, function):

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 import malachi_model.checker.conform.adapters
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.commands.conform.small_commands import write_new_files
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.playing.bench import Bench, needs_missing_hash
@@ -26,9 +27,8 @@ from malachi_model.checker.conform.frontend.scenarios.walks import walks
 from malachi_model.checker.conform.frontend.skeletons import SKELETONS
 from malachi_model.checker.conform.transport.messages import Limits, Message
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
-from malachi_model.checker.model.common.terms import to_json_line
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.json_codecs.terms import to_json_line
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.releases import NEWEST

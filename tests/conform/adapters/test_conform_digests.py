@@ -11,6 +11,8 @@ from itertools import count
 import jsonschema_rs
 import pytest
 
+from malachi_model.checker.calls.environment import ANSWERS, CommandAnswer
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.scenarios.probes import OPEN, RECORDS, ROOT
@@ -22,8 +24,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
-from malachi_model.checker.model.malachi.calls.environment import ANSWERS, CommandAnswer
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.reference import vnodes
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Ok

@@ -10,8 +10,8 @@ import shutil
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.bugs.plan import FIX_ORDER
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.repair_table import REPAIRS
 from testbed.elixir import (

@@ -6,6 +6,8 @@ from random import Random
 
 import pytest
 
+from malachi_model.checker.calls.environment import new_backend
+from malachi_model.checker.calls.operations import OPERATIONS, operation_with
 from malachi_model.checker.conform.frontend.checking.mismatches import DIFFERENCES
 from malachi_model.checker.conform.frontend.checking.steps import foreign_step
 from malachi_model.checker.conform.frontend.playing.accepted import (
@@ -27,8 +29,6 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BR
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.environment import new_backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_with
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.spec.commands import BeginMigration, CommitOffset
 from malachi_model.spec.replies import Failed

@@ -15,6 +15,9 @@ from typing import Any
 import pytest
 
 import malachi_model.checker.conform.adapters
+from malachi_model.checker.calls.calls import PROFILES, Answered, Arguments, Effects
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.wire_values import LoggedView, as_view, view
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.steps import Fork, Load, StateCheck
@@ -34,9 +37,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 from malachi_model.checker.conform.transport.channel import AnswerFun, InProcess, PythonAdapter
 from malachi_model.checker.conform.transport.messages import Limits, Message
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
-from malachi_model.checker.model.malachi.calls.calls import PROFILES, Answered, Arguments, Effects
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, as_view, view
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options

@@ -8,6 +8,19 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.calls.calls import (
+    Answered,
+    Arguments,
+    Effects,
+    Forwarder,
+    Run,
+)
+from malachi_model.checker.calls.operations import (
+    OPERATIONS,
+    group_by_range,
+    group_by_segment,
+    produce_after_opening,
+)
 from malachi_model.checker.conform.frontend.checking.behaviours import UNLEARNED
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.playing.bench import Bench
@@ -19,19 +32,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.calls import (
-    Answered,
-    Arguments,
-    Effects,
-    Forwarder,
-    Run,
-)
-from malachi_model.checker.model.malachi.calls.operations import (
-    OPERATIONS,
-    group_by_range,
-    group_by_segment,
-    produce_after_opening,
-)
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.freedoms import FREEDOMS, LEAST

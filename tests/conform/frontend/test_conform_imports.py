@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
+from malachi_model.checker.calls.operations import ALIKE
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
-from malachi_model.checker.model.malachi.calls.operations import ALIKE
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.support.exits import Exit
 
@@ -19,12 +19,12 @@ sys.exit(code)
 """
 MODELS = (
     "malachi_model.extensions.archive.mechanisms",
+    "malachi_model.checker.defects.",
     *(
         f"malachi_model.checker.model.malachi.{folder}."
         for folder in ("cluster", "random", "scopes", "counterexamples", "defects")
     ),
 )
-WITHOUT_STEPS = {f"{MODELS[3]}name_parts"}
 
 
 @pytest.mark.long_except(every=3)
@@ -38,7 +38,7 @@ def test_a_passing_run_loads_no_small_model(options, tmp_path):
     loaded = done.stdout.splitlines()[-1].split()
     assert done.returncode == Exit.OK, done.stdout
     assert "malachi_model.checker.conform.frontend.checking.trial_fixes" in loaded
-    assert {name for name in loaded if name.startswith(MODELS)} <= WITHOUT_STEPS
+    assert {name for name in loaded if name.startswith(MODELS)} == set()
 
 
 def test_the_fixes_that_it_reads_without_the_catalogue_are_the_catalogues():

@@ -9,6 +9,8 @@ from datetime import date
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.operations import OPERATIONS, operation_with
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
@@ -30,8 +32,6 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import (
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_with
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.vocabulary import Page

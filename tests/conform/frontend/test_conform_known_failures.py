@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.calls.operations import operation_with
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
@@ -27,7 +28,6 @@ from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.operations import operation_with
 from malachi_model.checker.support.differences import PathChange
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.spec.replies import SegmentExists

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.calls.calls import PROFILES
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
 from malachi_model.checker.conform.frontend.playing.accepted import read_accepted
 from malachi_model.checker.conform.frontend.playing.configuration import KEYS
 from malachi_model.checker.conform.frontend.skeletons import CONFIG, SKELETONS
 from malachi_model.checker.conform.transport.messages import Capabilities
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.report.lookup.reading_path import reading_path
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import clause_of, clauses

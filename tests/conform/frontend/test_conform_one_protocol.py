@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.calls.operations import OPERATIONS, with_rules
 from malachi_model.checker.conform.frontend.checking.behaviours import WITHIN_A_FREEDOM
 from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
     read_believing_empty_answers,
@@ -19,7 +20,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, with_rules
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import today
 from malachi_model.reference.local_fixes import LOCAL_FIXES

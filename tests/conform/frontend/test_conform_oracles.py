@@ -10,6 +10,10 @@ from itertools import count, repeat
 
 import pytest
 
+from malachi_model.checker.calls.calls import Answered, Arguments, Effects
+from malachi_model.checker.calls.environment import Injected, new_backend
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
@@ -22,10 +26,6 @@ from malachi_model.checker.conform.transport.channel import (
     RecordingChannel,
 )
 from malachi_model.checker.conform.transport.messages import Message
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Effects
-from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import codec_of
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import single
 from malachi_model.spec.replies import Failed, Refusal

@@ -8,9 +8,9 @@ from itertools import permutations
 
 import pytest
 
+from malachi_model.checker.calls import operations
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf, foreign_step
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
-from malachi_model.checker.model.malachi.calls import operations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.commands import RegisterSegment, SealSegment, SplitRange
 from malachi_model.spec.replies import Records

@@ -8,20 +8,20 @@ import tomllib
 
 import pytest
 
-from malachi_model.checker.conform.frontend.scenarios.scenarios import of_text
-from malachi_model.checker.model.cases import machine
-from malachi_model.checker.model.cases.recordings import Recording
-from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.malachi.calls.freedoms import (
+from malachi_model.checker.calls.freedoms import (
     READINGS,
     compose_rules,
     keep_unlisted_heads,
 )
-from malachi_model.checker.model.malachi.calls.operations import operation_with
-from malachi_model.checker.model.malachi.defects.reading import (
+from malachi_model.checker.calls.operations import operation_with
+from malachi_model.checker.conform.frontend.scenarios.scenarios import of_text
+from malachi_model.checker.defects.reading import (
     empty_seal_hides_a_loss,
     unknown_end_served,
 )
+from malachi_model.checker.model.cases import machine
+from malachi_model.checker.model.cases.recordings import Recording
+from malachi_model.checker.model.cases.replaying import replay_paths
 from tests.conform.frontend.test_conform_freedoms import judged
 from tests.support.cases.recordings import path_of, written
 

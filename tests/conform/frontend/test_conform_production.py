@@ -8,6 +8,7 @@ from datetime import date
 
 import pytest
 
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
 from malachi_model.checker.conform.frontend.formats.terminal import overview_lines
 from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
@@ -34,7 +35,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 )
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from tests.support.adapters.production_broker import READS, newest
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
@@ -14,7 +15,6 @@ from malachi_model.checker.conform.plugin.items import ScenarioPlayer, read_sett
 from malachi_model.checker.conform.searching.search import configured
 from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.conform.transport.channel import InProcess
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.releases import NEWEST, OLDEST
 from tests.support.adapters.searched_frontends import Quirky

@@ -7,6 +7,7 @@ level "L1" compares only replies, and "L3" also requests and state. `SERVE` runs
 import jsonschema_rs
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
@@ -18,8 +19,7 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_br
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits, protocol_schema
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.adapters.conformance import SERVE

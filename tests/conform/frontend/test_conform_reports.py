@@ -15,6 +15,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     OUTCOMES,
@@ -40,7 +41,6 @@ from malachi_model.checker.conform.frontend.results.summary import Rerun, Summar
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.stages.judge import judge
 from malachi_model.checker.conform.transport.channel import Line
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.conformance import SERVE
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     read_unobserved,
     unobserved_spec_rules,
@@ -22,7 +23,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.conform.transport.channel import InProcess, Line
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.cases.case_files import parse
-from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.spec import replies
 from malachi_model.spec.clauses import TARGET, TODAY, clauses
 from malachi_model.spec.replies import RangeSealed, Refusal

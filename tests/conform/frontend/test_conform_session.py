@@ -8,6 +8,15 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.calls.calls import Answered, Arguments, Effects
+from malachi_model.checker.calls.environment import (
+    MODES,
+    CommandEffect,
+    Injected,
+    Mode,
+    ReplicateEffect,
+)
+from malachi_model.checker.calls.operations import OPERATIONS, Operation
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Step,
@@ -18,15 +27,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,
 )
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Effects
-from malachi_model.checker.model.malachi.calls.environment import (
-    MODES,
-    CommandEffect,
-    Injected,
-    Mode,
-    ReplicateEffect,
-)
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, Operation
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import SplitRange
 from malachi_model.spec.replies import Appended, Failed, Ok, Produced, Refusal

@@ -5,9 +5,9 @@ Such a shortcut is added code. No mutant of the reference has it, so no selected
 
 import pytest
 
+from malachi_model.checker.calls.calls import Forwarder
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
-from malachi_model.checker.model.malachi.calls.calls import Forwarder
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.reference import vnodes
 from malachi_model.spec.replies import Ok, Refusal
 from tests.conform.frontend.test_conform_freedoms import judged

@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.bugs.plan import FIX_ORDER
+from malachi_model.checker.calls import freedoms
+from malachi_model.checker.calls.operations import wrap_operation
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE, Today
 from malachi_model.checker.conform.frontend.checking.variants import LocalFix
@@ -17,9 +20,6 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
     todays_scenarios,
 )
 from malachi_model.checker.conform.frontend.stand_ins.serving import todays_adapter
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
-from malachi_model.checker.model.malachi.calls import freedoms
-from malachi_model.checker.model.malachi.calls.operations import wrap_operation
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import local_fixes, reading

@@ -4,12 +4,12 @@ import sys
 
 import pytest
 
+from malachi_model.checker.calls.environment import new_backend
+from malachi_model.checker.calls.operations import operation_with
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.calls.environment import new_backend
-from malachi_model.checker.model.malachi.calls.operations import operation_with
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.vnodes import DEFAULT_VNODE
 from tests.conform.frontend.test_conform_orders_and_pages import with_call

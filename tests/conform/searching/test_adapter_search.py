@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.searching.search import AdapterSearch, configured
 from malachi_model.checker.conform.searching.selection import select
-from malachi_model.checker.model.malachi.calls.wire_values import codec_of
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Failed, Passed, Untested

@@ -8,8 +8,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.servers.machine_runs import machine_run
 from malachi_model.checker.conform.servers.steering import FOLLOWED, obstacles
 from malachi_model.checker.conform.servers.walks import BUDGETED, start_of_walks, walk
-from malachi_model.checker.machine.connections import delay_of, link_of, node_of
-from malachi_model.checker.machine.transitions import harm_by_name
+from malachi_model.checker.machine.counterexamples.transitions import harm_by_name
+from malachi_model.checker.machine.settings.connections import delay_of, link_of, node_of
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import ROOT, Step

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.commands.conform import changes as command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.source import changes
 from malachi_model.checker.conform.source.fingerprints import commands_in, functions_in
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES
 from malachi_model.spec.clauses import clauses

@@ -12,11 +12,11 @@ from pathlib import Path
 import psutil
 import pytest
 
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError, start_over_pipes
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.conformance import created, opened
 

@@ -8,6 +8,8 @@ from collections.abc import Callable
 
 import pytest
 
+from malachi_model.checker.calls.environment import new_backend
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, StateCheck, Step
@@ -25,8 +27,6 @@ from malachi_model.checker.conform.transport.channel import (
     RecordingChannel,
 )
 from malachi_model.checker.conform.transport.messages import Level, Message
-from malachi_model.checker.model.malachi.calls.environment import new_backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 from tests.support.adapters.conformance import QUICK, Wired, created, opened, produced, run_all

@@ -10,6 +10,7 @@ from typing import BinaryIO, cast
 
 import pytest
 
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
@@ -25,7 +26,6 @@ from malachi_model.checker.conform.transport.pipes_and_sockets import (
     start_over_pipes,
     start_over_tcp,
 )
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.conformance import SERVE, created, opened, produced
 

@@ -5,6 +5,12 @@ import io
 import jsonschema_rs
 import pytest
 
+from malachi_model.checker.calls import calls
+from malachi_model.checker.calls.calls import PROFILES
+from malachi_model.checker.calls.environment import Environment, new_backend
+from malachi_model.checker.calls.operations import OPERATIONS, operation_of
+from malachi_model.checker.calls.wire_values import LoggedView, as_view, codec_of
+from malachi_model.checker.calls.wire_values import view as view_codec
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, outer_event
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
@@ -26,15 +32,14 @@ from malachi_model.checker.conform.transport.reported_state import (
     state,
     state_of,
 )
-from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.model.common.terms import (
+from malachi_model.checker.json_codecs.terms import (
     MalformedError,
     Term,
     parse_json_line,
     send_json_line,
     to_json_line,
 )
-from malachi_model.checker.model.common.wire_codecs import (
+from malachi_model.checker.json_codecs.wire_codecs import (
     Codec,
     blob,
     integer_codec,
@@ -42,12 +47,7 @@ from malachi_model.checker.model.common.wire_codecs import (
     optional_of,
     set_of,
 )
-from malachi_model.checker.model.malachi.calls import calls
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.environment import Environment, new_backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_of
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, as_view, codec_of
-from malachi_model.checker.model.malachi.calls.wire_values import view as view_codec
+from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import BeginMigration, CreateTopic

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import CaseResult
 from malachi_model.checker.model.cases.exporting import export_case, export_trace
-from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit

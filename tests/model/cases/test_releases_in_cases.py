@@ -2,8 +2,8 @@
 
 import pytest
 
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
-from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.reference.releases import NEWEST
 
 BUDGET = "machine:produce=1,callers="

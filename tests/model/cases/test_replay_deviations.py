@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.json_codecs.terms import MalformedError, fields, items
 from malachi_model.checker.model.cases import deviations
 from malachi_model.checker.model.cases.deviations import (
     Deviation,
@@ -20,7 +21,6 @@ from malachi_model.checker.model.cases.deviations import (
     parse_deviations,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
-from malachi_model.checker.model.common.terms import MalformedError, fields, items
 from tests.support.cases.recordings import TRACES, exit_code_of, lines_of, path_of, put, written
 
 KINDS = tuple(each for each in known_deviations().kinds if not each.seen_in)

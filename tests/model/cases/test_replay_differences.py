@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
-from malachi_model.checker.model.common.terms import Term
 from tests.support.cases.recordings import Line, changed, exit_code_of, lines_of, put, written
 
 ROLL = "189"

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from malachi_model.checker.calls.environment import Environment
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import (
     CallContext,
@@ -18,7 +19,6 @@ from malachi_model.checker.model.cases.machine import (
 )
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.malachi.calls.environment import Environment
 from tests.support.cases.recordings import Line, lines_of, put, written
 
 NUMBER = "189"

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.cases import broken_rules
-from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.model.common.terms import MalformedError, Term, fields
-from malachi_model.checker.model.malachi.calls import recorded_calls
-from malachi_model.checker.model.malachi.calls import recorded_calls as shown
-from malachi_model.checker.model.malachi.calls.recording_codecs import (
+from malachi_model.checker.calls import recorded_calls
+from malachi_model.checker.calls import recorded_calls as shown
+from malachi_model.checker.calls.recording_codecs import (
     PLANE,
     STATE,
     STORE,
     codec_for,
 )
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, fields
+from malachi_model.checker.model.cases import broken_rules
+from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, sharded, single, submit, submit_to
 from malachi_model.spec import commands, replies

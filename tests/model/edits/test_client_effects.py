@@ -18,9 +18,9 @@ from malachi_model.checker.model.edits.client_effects import (
 )
 from malachi_model.checker.model.edits.cluster_copies import ClusterCopy
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, rules_of, settings_named
 from malachi_model.checker.protocols.protocols import REPAIRED
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.versions.recorded_rules import current_sources
 from tests.model.edits.test_cluster_watcher import drawn_run, edit_from
 

@@ -9,14 +9,14 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
+from malachi_model.checker.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.cluster.registry import ACTS, TASKS
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.malachi.random import drawing
 from malachi_model.checker.model.parallel.campaign import Sample
 from malachi_model.checker.model.scopes.defect_harms import CLIENT_SCOPES
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.harness.branches import LISTED, all_branches_reached, missed_branches

@@ -4,11 +4,11 @@ from functools import cache
 
 import pytest
 
-from malachi_model.checker.model.common import scopes_file
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.malachi.scopes.malachi_settings import read_entries
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.own_scopes import mistakes_in
+from malachi_model.checker.scope_files import scopes_file
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.extensions.archive.scopes import naming as archived
 from malachi_model.extensions.target.scopes import target_scopes

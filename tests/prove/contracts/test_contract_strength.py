@@ -6,10 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.judging import Attempt
 from malachi_model.checker.prove.contracts.learning import LearningSolver
@@ -19,6 +17,8 @@ from malachi_model.checker.prove.contracts.streams import COPIES, COUNTER, SOURC
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
 from malachi_model.checker.prove.engine.paths import Explorer
 from malachi_model.checker.prove.engine.solving import Solver
+from malachi_model.checker.rules.first_topic import RANGE
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.extensions.tools.traceability.strength import refutation_of
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.repair_table import REPAIRS, ignoring_original

@@ -8,14 +8,14 @@ import sys
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.guarantees import harm
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.invariants import of_harm as harm
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.prove.contracts import record
 from malachi_model.checker.prove.contracts.claims import CLAIMS, INVARIANTS_OF
 from malachi_model.checker.prove.contracts.record import Record, recorded_claims
 from malachi_model.checker.prove.reports.arguments import selects_contracts
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.traceability.properties import NAMED
+from malachi_model.checker.traceability.properties import NAMED
 from malachi_model.spec.premises import is_tempting
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched

@@ -8,8 +8,7 @@ import random
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
-from malachi_model.checker.model.malachi.invariants import for_search
+from malachi_model.checker.invariants import for_search
 from malachi_model.checker.prove.engine.integers import NotSymbolicError, unknown, value_of
 from malachi_model.checker.prove.engine.paths import ExcludedError, Explorer, ReplayedDraw
 from malachi_model.checker.prove.engine.solving import Solver, UndecidedError
@@ -19,6 +18,7 @@ from malachi_model.checker.prove.engine.stand_ins import (
     symbolic_len,
     symbolic_lengths,
 )
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.checker.search.model import Step
 from malachi_model.extensions.archive.mechanisms.variables import record_of
 from malachi_model.reference import placing, store, vnodes

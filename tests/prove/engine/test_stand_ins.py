@@ -20,8 +20,7 @@ import pytest
 import z3
 
 from malachi_model.checker import prove
-from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
-from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
+from malachi_model.checker.invariants.projection import listing_in, seen_by
 from malachi_model.checker.prove.contracts import arbitrary, streams
 from malachi_model.checker.prove.engine import integers, stand_ins
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError, using_draw
@@ -33,6 +32,7 @@ from malachi_model.checker.prove.repaired import (
     scenes,
     symbols,
 )
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.extensions.archive.prove import start_states, unknown_batches
 from malachi_model.extensions.target import prove as target_proof
 from malachi_model.extensions.target.prove.symbolic import lazy, names, records

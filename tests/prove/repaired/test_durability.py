@@ -17,11 +17,10 @@ from inspect import signature
 
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.commands.core import prove as command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
-from malachi_model.checker.model.malachi.invariants import abstract_log
+from malachi_model.checker.invariants import abstract_log
 from malachi_model.checker.prove.engine.solving import smt_script
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
 from malachi_model.checker.prove.repaired import invariant
@@ -35,6 +34,7 @@ from malachi_model.checker.prove.repaired.symbols import (
     symbolic_records,
 )
 from malachi_model.checker.prove.reports import obligation_runs
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.archive.prove.closure import SHAPE
 from malachi_model.extensions.archive.prove.obligations import obligations

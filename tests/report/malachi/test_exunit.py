@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS, BugEvidence
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, BugEvidence
 from malachi_model.checker.report.malachi.exunit.node_tests import (
     BODIES,
     HELPERS,

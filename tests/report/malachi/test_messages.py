@@ -13,8 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
+from malachi_model.checker.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
@@ -27,6 +26,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_mermaid,
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import Message
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Move
 from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request

@@ -10,6 +10,7 @@ import sys
 from threading import Thread
 from typing import BinaryIO
 
+from malachi_model.checker.calls.environment import Mode, new_backend
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
@@ -23,7 +24,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Level, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import Program
-from malachi_model.checker.model.malachi.calls.environment import Mode, new_backend
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
 

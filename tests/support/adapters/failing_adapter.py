@@ -3,10 +3,10 @@
 import os
 import sys
 
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.stand_ins.serving import ReferenceAdapter, serve
 from malachi_model.checker.conform.transport.channel import AnswerFun
 from malachi_model.checker.conform.transport.messages import Message
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 
 FATAL = sys.argv[1]
 

@@ -7,6 +7,19 @@ one operation of the reference.
 
 from dataclasses import replace
 
+from malachi_model.checker.bugs.trial_fixes import head_moved_by_what_took
+from malachi_model.checker.calls.calls import (
+    Answered,
+    Arguments,
+    Effects,
+    Forwarder,
+    Run,
+)
+from malachi_model.checker.calls.operations import (
+    OPERATIONS,
+    Operation,
+    operation_with,
+)
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     crash_without_replicas,
     hide_unknown_loss,
@@ -16,19 +29,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,
 )
-from malachi_model.checker.model.malachi.calls.calls import (
-    Answered,
-    Arguments,
-    Effects,
-    Forwarder,
-    Run,
-)
-from malachi_model.checker.model.malachi.calls.operations import (
-    OPERATIONS,
-    Operation,
-    operation_with,
-)
-from malachi_model.checker.model.malachi.fixes.trial_fixes import head_moved_by_what_took
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of

@@ -7,6 +7,12 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.operations import (
+    OPERATIONS,
+    operation_with,
+    wrap_operation,
+)
 from malachi_model.checker.conform.frontend.checking import session
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
@@ -16,12 +22,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     todays_adapter,
 )
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.operations import (
-    OPERATIONS,
-    operation_with,
-    wrap_operation,
-)
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.reference.releases import NAMED, OLDEST
 from malachi_model.spec.replies import Eof, NoSuchSegment

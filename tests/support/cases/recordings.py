@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.judging.checklists import replay_checklist
+from malachi_model.checker.judge.checklists import replay_checklist
 from malachi_model.checker.support.verdicts import conclude
 
 TRACES = Path(__file__).parents[2] / "data" / "traces"

@@ -3,13 +3,13 @@
 from unittest.mock import Mock, patch
 from xml.etree import ElementTree as ET
 
+from malachi_model.checker.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import case_model
 from malachi_model.checker.model.cases.scope_runs import case_of
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (

@@ -7,8 +7,7 @@ bugs, which give a second opinion on the bug that a fix names.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from malachi_model.checker.machine.transitions import Transition
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.machine.counterexamples.transitions import Transition
 from malachi_model.checker.model.malachi.cluster.acts import consuming
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
@@ -20,6 +19,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Task,
 )
 from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference.frontend import without
 from malachi_model.reference.machine import actions, variants
 from malachi_model.reference.machine.state import (

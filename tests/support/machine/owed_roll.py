@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from malachi_model.checker.machine.budgets import ANY
-from malachi_model.checker.machine.liveness import timers_of
-from malachi_model.checker.machine.model import machine_model
 from malachi_model.checker.machine.scopes.machine_scopes import start_of
+from malachi_model.checker.machine.searching.model import machine_model
+from malachi_model.checker.machine.settings.budgets import ANY
+from malachi_model.checker.machine.settings.liveness import timers_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import B1, ROOT

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from malachi_model import checker, reference
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.reference import machine
 from malachi_model.reference.repair_table import REPAIRS
 

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
-from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
+from malachi_model.checker.bugs.bugs import bug_name_of
+from malachi_model.checker.bugs.today import STATUSES
+from malachi_model.checker.traceability.broker_map import FUNCTIONS
 
 
 def function_rows():

@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS
+from malachi_model.checker.bugs.bugs import OPEN_BUGS
 from malachi_model.checker.support.output import write_file
 from malachi_model.reference.repair_table import REPAIRS
 

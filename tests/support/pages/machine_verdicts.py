@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from malachi_model.checker.machine.liveness import built_in_pairs, names_due_in
-from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.machine.settings.liveness import built_in_pairs, names_due_in
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scopes_file import listed_entries
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from tests.support.machine.owed_roll import model_after_expiry

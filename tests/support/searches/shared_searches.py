@@ -4,12 +4,12 @@ from contextlib import contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
+from malachi_model.checker.findings import searches as findings_searches
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.report.malachi.runs import todays_runs
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.tools.known_bugs import findings_searches
 from malachi_model.extensions.tools.explorer.stepping import subjects
 from tests.support.harness.sharing import shared
 

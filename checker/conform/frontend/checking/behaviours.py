@@ -17,6 +17,23 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls import environment, operations
+from malachi_model.checker.calls.calls import (
+    Answered,
+    Arguments,
+    Effects,
+    Forwarder,
+    Run,
+)
+from malachi_model.checker.calls.environment import Backend, CommandAnswer, ReadEffect
+from malachi_model.checker.calls.freedoms import alternative_sets
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+    base_of,
+    serving_operation,
+)
+from malachi_model.checker.calls.wire_values import as_transmitted
 from malachi_model.checker.conform.frontend.checking.todays_calls import FREE_READINGS
 from malachi_model.checker.conform.frontend.checking.trial_fixes import (
     TrialFix,
@@ -30,25 +47,8 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     apply_to_view,
     call_variants,
 )
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls import environment, operations
-from malachi_model.checker.model.malachi.calls.calls import (
-    Answered,
-    Arguments,
-    Effects,
-    Forwarder,
-    Run,
-)
-from malachi_model.checker.model.malachi.calls.environment import Backend, CommandAnswer, ReadEffect
-from malachi_model.checker.model.malachi.calls.freedoms import alternative_sets
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import Function, Rules
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-    base_of,
-    serving_operation,
-)
-from malachi_model.checker.model.malachi.calls.wire_values import as_transmitted
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
+from malachi_model.checker.rules.rules import Function, Rules
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend

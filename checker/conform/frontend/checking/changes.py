@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from hashlib import sha256
 
+from malachi_model.checker.calls.environment import Effect, ReadEffect
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
-from malachi_model.checker.model.malachi.calls.environment import Effect, ReadEffect
 from malachi_model.checker.support.differences import PathChange, shown
 
 DIGITS = 8

@@ -10,6 +10,8 @@ would put both (r, True) and (r, False) into that set is not allowed.
 
 from collections.abc import Callable, Iterable
 
+from malachi_model.checker.calls.environment import Backend
+from malachi_model.checker.calls.freedoms import READINGS, alternative_sets
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     Behaviour,
     CallInput,
@@ -17,8 +19,6 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     PossibleState,
     with_rules,
 )
-from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.calls.freedoms import READINGS, alternative_sets
 from malachi_model.reference.frontend import Frontend
 
 ALL_OR_NOTHING = tuple(each for each in READINGS if each.is_all_or_nothing)

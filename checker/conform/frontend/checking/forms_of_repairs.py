@@ -16,10 +16,10 @@ which it appends, sends commands, looks up policies or reads.
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.calls.repairs import decide_command
-from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.environment import Backend
+from malachi_model.checker.rules.repairs import decide_command
+from malachi_model.checker.rules.rules import Function
 from malachi_model.reference import producing, repairs, rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend, keep_view

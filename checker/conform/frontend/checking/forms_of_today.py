@@ -8,9 +8,9 @@ the function that it wraps before the call's arguments, of which the callbacks c
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.freedoms import entry_of
-from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.calls.freedoms import entry_of
+from malachi_model.checker.invariants.projection import sources_of
+from malachi_model.checker.rules.rules import Function
 from malachi_model.reference import producing, rolling, today
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend

@@ -1,4 +1,4 @@
-"""Recognises a mismatch as a symptom of one of Malachi's known bugs (`malachi/bugs/known/`).
+"""Recognises a mismatch as a symptom of one of Malachi's known bugs (`checker/bugs/known/`).
 
 A long walk meets one bug in many calls, and the first field that differs is another one each time.
 So a symptom is recognised by the state in which the bug acts. That alone proves nothing: it counts
@@ -13,10 +13,10 @@ consumer of records that are gone.
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.freedoms import entry_of
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.freedoms import entry_of
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.invariants.projection import sources_of
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import READS

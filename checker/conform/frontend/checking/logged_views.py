@@ -8,7 +8,7 @@ so `command_log` applies them, and checks that they give the same view.
 from collections.abc import Iterator
 from functools import lru_cache
 
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, as_view
+from malachi_model.checker.calls.wire_values import LoggedView, as_view
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, vocabulary

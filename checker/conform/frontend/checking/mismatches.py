@@ -15,15 +15,15 @@ from enum import Enum
 from functools import cache
 from typing import Literal, NamedTuple, get_args
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+)
 from malachi_model.checker.conform.frontend.checking import phrases
 from malachi_model.checker.conform.frontend.checking.phrases import with_short_ids
 from malachi_model.checker.model.cases import broken_rules
 from malachi_model.checker.model.cases.broken_rules import CALLS, OF_CALL, READS, STATE, VIEWS
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-)
 from malachi_model.checker.support.differences import (
     ABSENT,
     PathChange,

@@ -12,11 +12,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.calls.environment import Backend
 from malachi_model.checker.conform.frontend.checking import behaviours
 from malachi_model.checker.conform.transport.messages import Capabilities
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 

@@ -7,20 +7,20 @@ and r2 first, and the other ranges after them.
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.conform.frontend.checking.behaviours import CallInput, run_on_reference
-from malachi_model.checker.conform.frontend.checking.forms_of_today import (
-    RecordsInOrder,
-    route_in_order,
-)
-from malachi_model.checker.model.malachi.calls import operations
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Effects
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls import operations
+from malachi_model.checker.calls.calls import Answered, Arguments, Effects
+from malachi_model.checker.calls.environment import (
     Backend,
     CommandEffect,
     Effect,
     ReplicateEffect,
 )
-from malachi_model.checker.model.malachi.calls.freedoms import HEALS
+from malachi_model.checker.calls.freedoms import HEALS
+from malachi_model.checker.conform.frontend.checking.behaviours import CallInput, run_on_reference
+from malachi_model.checker.conform.frontend.checking.forms_of_today import (
+    RecordsInOrder,
+    route_in_order,
+)
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.replies import Planned, Refusal

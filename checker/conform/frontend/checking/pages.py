@@ -18,6 +18,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import Backend, ReadEffect
+from malachi_model.checker.calls.freedoms import entry_of
+from malachi_model.checker.calls.operations import wrap_operation
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     Behaviour,
     CallInput,
@@ -25,13 +29,9 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     allowed_operations,
 )
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
-from malachi_model.checker.model.malachi.calls.freedoms import entry_of
-from malachi_model.checker.model.malachi.calls.operations import wrap_operation
-from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
-from malachi_model.checker.model.malachi.invariants.queries import as_cursor
+from malachi_model.checker.invariants.projection import sources_of
+from malachi_model.checker.invariants.queries import as_cursor
+from malachi_model.checker.rules.rules import Function
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

@@ -8,6 +8,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Any
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.event_recorder import OuterEvent
+from malachi_model.checker.calls.recorded_calls import write_reply
+from malachi_model.checker.calls.recording_codecs import codec_for
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Fork,
@@ -16,10 +20,6 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     Step,
     ViewOf,
 )
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.support.differences import as_compound, format_scalar
 from malachi_model.checker.support.wording import counted, id_text, in_brief
 from malachi_model.reference.controlplane import Metadata

@@ -9,10 +9,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import Backend
 from malachi_model.checker.conform.frontend.checking.forms_of_repairs import put_cache_keeping
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.rules.rules import Function
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repairs import with_topic
 from malachi_model.reference.vnodes import View, topic_of

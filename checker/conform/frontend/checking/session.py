@@ -25,6 +25,14 @@ from functools import partial
 from itertools import compress
 from typing import NamedTuple, cast
 
+from malachi_model.checker.calls.environment import Backend, Effect
+from malachi_model.checker.calls.event_recorder import OuterEvent
+from malachi_model.checker.calls.operations import wrap_operation
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+    WIRE_OPERATIONS,
+)
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     UNLEARNED,
@@ -81,16 +89,8 @@ from malachi_model.checker.conform.transport.reported_state import (
     encode_state,
     encode_state_text,
 )
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
-from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.operations import wrap_operation
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-    WIRE_OPERATIONS,
-)
-from malachi_model.checker.model.malachi.calls.wire_values import codec_of
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
+from malachi_model.checker.json_codecs.wire_codecs import Codec, Memoized
 from malachi_model.checker.support.differences import differences
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend

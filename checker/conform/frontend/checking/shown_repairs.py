@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
+from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.support.verdicts import MOST_NAMED, Untested
 from malachi_model.checker.support.wording import counted, listed
 

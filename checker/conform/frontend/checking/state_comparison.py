@@ -8,14 +8,14 @@ segment's `opened_at` becomes None.
 from collections.abc import Callable
 from dataclasses import fields, replace
 
+from malachi_model.checker.calls.operations import Operation
+from malachi_model.checker.calls.recorded_calls import metadata_of_vnode
 from malachi_model.checker.conform.transport import reported_state
 from malachi_model.checker.conform.transport.channel import ExpectedMessage
 from malachi_model.checker.conform.transport.messages import Capabilities, Message
 from malachi_model.checker.conform.transport.reported_state import PARTS, State, encode_state_text
-from malachi_model.checker.model.common.terms import Term, to_json_bytes
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls.operations import Operation
-from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of_vnode
+from malachi_model.checker.json_codecs.terms import Term, to_json_bytes
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.releases.v0_30_0.opening import LearnSegment

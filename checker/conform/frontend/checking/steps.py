@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.environment import Backend, Injected
+from malachi_model.checker.calls.event_recorder import OuterEvent
+from malachi_model.checker.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.environment import Backend, Injected
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command

@@ -10,15 +10,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Self
 
+from malachi_model.checker.calls import freedoms
+from malachi_model.checker.calls.serving_calls import (
+    awaiting_mark,
+)
 from malachi_model.checker.conform.frontend.checking import forms_of_today as forms
 from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
     read_believing_empty_answers,
 )
-from malachi_model.checker.model.malachi.calls import freedoms
-from malachi_model.checker.model.malachi.calls.rules import RAFT, Function, Rules
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    awaiting_mark,
-)
+from malachi_model.checker.rules.rules import RAFT, Function, Rules
 from malachi_model.reference import local_fixes, repairs, today
 from malachi_model.reference.releases import OLDEST, Release
 from malachi_model.reference.releases.v0_30_0 import frontend as v0_30_0

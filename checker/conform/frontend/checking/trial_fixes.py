@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
+from malachi_model.checker.bugs import trial_fixes as remedies
+from malachi_model.checker.calls.operations import ALIKE, OPERATIONS
 from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
-from malachi_model.checker.model.malachi.calls.operations import ALIKE, OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.fixes import trial_fixes as remedies
+from malachi_model.checker.rules.rules import Function
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference import local_fixes
 

@@ -18,6 +18,15 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import (
+    Answer,
+    CommandAnswer,
+    Effect,
+    Installed,
+)
+from malachi_model.checker.calls.wire_values import INVALID_ARGUMENT, as_transmitted
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     Behaviour,
@@ -41,16 +50,7 @@ from malachi_model.checker.conform.transport.messages import (
     effect_message,
     reply_message,
 )
-from malachi_model.checker.model.common.terms import MalformedError, describe, text
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import (
-    Answer,
-    CommandAnswer,
-    Effect,
-    Installed,
-)
-from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT, as_transmitted
+from malachi_model.checker.json_codecs.terms import MalformedError, describe, text
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import LISTS, READS, is_documented

@@ -19,18 +19,18 @@ from functools import cache, partial
 from itertools import combinations, islice, product
 from typing import NamedTuple, cast
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.calls import CALLS, Arguments
+from malachi_model.checker.calls.environment import Backend, ReadEffect
+from malachi_model.checker.calls.operations import ALIKE, Operation, wrap_operation
+from malachi_model.checker.calls.wire_values import as_view
 from malachi_model.checker.conform.frontend.checking import forms_of_repairs as forms
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.calls import CALLS, Arguments
-from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
-from malachi_model.checker.model.malachi.calls.operations import ALIKE, Operation, wrap_operation
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
-from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.calls.wire_values import as_view
+from malachi_model.checker.invariants.projection import sources_of
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.rules.repairs import OF_PLANE, decide_command
+from malachi_model.checker.rules.rules import Function
 from malachi_model.reference import repairs as reference
 from malachi_model.reference import today, vnodes
 from malachi_model.reference.frontend import Frontend

@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls.calls import Arguments
+from malachi_model.checker.calls.environment import CommandEffect
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
     CallMismatch,
     first_diff_path,
     rule_id_of_refusal,
 )
-from malachi_model.checker.model.malachi.calls.calls import Arguments
-from malachi_model.checker.model.malachi.calls.environment import CommandEffect
-from malachi_model.checker.model.malachi.invariants.queries import as_cursor
+from malachi_model.checker.invariants.queries import as_cursor
 from malachi_model.checker.support.differences import ABSENT
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of

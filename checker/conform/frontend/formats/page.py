@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
 
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
 from malachi_model.checker.conform.frontend.formats import terminal
 from malachi_model.checker.conform.frontend.formats.tested import lines_on_tested_code
@@ -14,7 +15,6 @@ from malachi_model.checker.conform.frontend.results.summary import (
     counts_line,
 )
 from malachi_model.checker.conform.transport.channel import Line
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import sentence_of

@@ -8,6 +8,7 @@ also the frontend's requests, and L3 also its state. A *profile* is a group of c
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, harm_sentence
 from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
@@ -33,7 +34,6 @@ from malachi_model.checker.conform.frontend.results.summary import (
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import PREFIX as SELECTED
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
 

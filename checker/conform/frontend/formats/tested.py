@@ -6,15 +6,15 @@ for it passes with all its steps. Random scenarios name no rules.
 
 from collections.abc import Collection, Iterator, Sequence
 
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.serving_calls import (
+    WIRE_OPERATIONS,
+)
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
     unobserved_spec_rules,
 )
 from malachi_model.checker.conform.frontend.results.summary import Summary
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import TARGET, TODAY, clauses
 

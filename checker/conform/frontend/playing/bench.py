@@ -9,6 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cache
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+)
 from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
@@ -55,10 +59,6 @@ from malachi_model.checker.conform.transport.channel import (
 )
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, Program, StartError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-)
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import View
 

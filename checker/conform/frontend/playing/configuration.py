@@ -31,12 +31,12 @@ from malachi_model.checker.conform.transport.pipes_and_sockets import (
     start_over_pipes,
     start_over_tcp,
 )
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     NO_FIXES,
     DeclaredFixes,
     read_fixes,
 )
+from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.overwrites import FILES

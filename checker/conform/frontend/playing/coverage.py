@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from textwrap import wrap
 from typing import Any
 
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.wire_values import BOOK
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits, Message
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.wire_values import BOOK
 from malachi_model.spec.clauses import TARGET, TODAY, clauses
 
 WIDTH = 95

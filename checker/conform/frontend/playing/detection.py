@@ -12,6 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from malachi_model.checker.bugs.plan import PLAN
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix, trial_fixes
 from malachi_model.checker.conform.frontend.checking.variants import (
@@ -37,8 +39,6 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
     SHOWN_BY,
     todays_scenarios,
 )
-from malachi_model.checker.model.malachi.bugs.plan import PLAN
-from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.reference import today
 from malachi_model.reference.repair_table import REPAIRS
 

@@ -7,6 +7,10 @@ a query that is correct. So the failing run is played again, with all that the a
 from collections.abc import Callable
 from dataclasses import replace
 
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.serving_calls import (
+    WIRE_OPERATIONS,
+)
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
     CallMismatch,
@@ -14,10 +18,6 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 )
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.transport.messages import Level, Welcome
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
 
 Play = Callable[[tuple[Step, ...], Level], CallMismatch | None]
 

@@ -6,10 +6,10 @@ For example, Malachi v0.30.0 has no `read_history`, and still plays every scenar
 
 from dataclasses import replace
 
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Welcome
-from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.reference.repair_table import READS
 
 OF_CLIENTS = frozenset({"active_range_ids", "metadata", "read", "read_consume"})

@@ -16,6 +16,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.serving_calls import (
+    WIRE_OPERATIONS,
+)
 from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
@@ -54,11 +58,7 @@ from malachi_model.checker.conform.transport.channel import (
 )
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import Profile
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.reference.repair_table import REPAIRS
 
 LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}

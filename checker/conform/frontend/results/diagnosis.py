@@ -10,6 +10,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+)
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
@@ -21,10 +25,6 @@ from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import LEVELS, Level, Limits
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-)
 
 if TYPE_CHECKING:
     from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker

@@ -8,6 +8,10 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+)
 from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import (
     DEMANDED_TODAY,
@@ -27,10 +31,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import SHOWN_BY
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-)
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.support.verdicts import Untested
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES, CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, foreign_step
 from malachi_model.checker.conform.frontend.playing.bench import Bench
@@ -18,7 +19,6 @@ from malachi_model.checker.conform.frontend.results.known_failures import Mistak
 from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Level
-from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.support.values import grouped
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import CreateTopic, SplitRange

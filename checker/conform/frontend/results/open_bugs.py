@@ -9,6 +9,11 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Literal, NamedTuple
 
+from malachi_model.checker.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, open_bugs_in
+from malachi_model.checker.bugs.plan import advised_changes
+from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.bugs.repair_order import in_plan_order
+from malachi_model.checker.bugs.today import STATUSES, status_of
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.scenarios.probes import (
     ProbeResults,
@@ -17,13 +22,8 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     fix_name,
     probes,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, open_bugs_in
-from malachi_model.checker.model.malachi.bugs.plan import advised_changes
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
-from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
+from malachi_model.checker.rules.repairs import OF_PLANE, with_dependencies
 from malachi_model.reference.releases import Release
 from malachi_model.reference.repair_table import REPAIRS
 

@@ -20,6 +20,7 @@ from glob import escape
 from pathlib import Path
 from typing import NamedTuple
 
+from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
@@ -58,7 +59,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
 from malachi_model.checker.conform.source.changes import commits_behind
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
-from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.values import grouped

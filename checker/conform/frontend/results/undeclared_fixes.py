@@ -5,12 +5,12 @@ Its scenarios still fail: a small fix can do harm, and `check` tests that only o
 
 from collections.abc import Sequence
 
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
 from malachi_model.checker.conform.transport.messages import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.reference.local_fixes import LOCAL_FIXES

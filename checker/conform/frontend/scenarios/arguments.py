@@ -7,6 +7,7 @@ on purpose. For example, `record_seal` usually gets the real end of a segment, a
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.steps import ViewOf, outer_event
 from malachi_model.checker.conform.frontend.scenarios.random_values import (
     GROUPS,
@@ -14,7 +15,6 @@ from malachi_model.checker.conform.frontend.scenarios.random_values import (
     TOPICS,
     Walker,
 )
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 

@@ -9,10 +9,10 @@ For example, a step that registers a segment without replicas is dropped.
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.calls.environment import Injected
+from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.calls.environment import Injected
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.spec.commands import BeginMigration, EndMigration
 from malachi_model.spec.replies import Created, Ok, Unexpected
 

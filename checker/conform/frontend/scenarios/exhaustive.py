@@ -24,6 +24,17 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import plain_options
+from malachi_model.checker.calls.environment import (
+    ANSWERS,
+    Coming,
+    Injected,
+    Installed,
+)
+from malachi_model.checker.calls.events import Event, observed_rules
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.unread_fields import UNREAD
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
@@ -37,18 +48,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.stand_ins.serving import loaded_frontend
 from malachi_model.checker.conform.transport.messages import Capabilities, Welcome
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import plain_options
-from malachi_model.checker.model.malachi.calls.environment import (
-    ANSWERS,
-    Coming,
-    Injected,
-    Installed,
-)
-from malachi_model.checker.model.malachi.calls.events import Event, observed_rules
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.rules import NOW, Profile
-from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.rules.rules import NOW, Profile
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.values import grouped

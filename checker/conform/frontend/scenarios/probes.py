@@ -15,6 +15,9 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Literal
 
+from malachi_model.checker.calls.calls import Mode, plain_options
+from malachi_model.checker.calls.environment import Injected, new_backend
+from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS, CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
@@ -32,10 +35,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     Repairs,
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.calls.calls import Mode, plain_options
-from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
+from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
 from malachi_model.reference.repair_table import REPAIRS

@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from random import Random
 from typing import Any, TypeVar
 
+from malachi_model.checker.calls.environment import Backend
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.behaviours import CallInput, predict
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
@@ -18,8 +20,6 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     ViewOf,
 )
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.reference import rolling
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend

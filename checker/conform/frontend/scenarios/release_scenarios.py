@@ -6,6 +6,7 @@ They state no results, so a frontend of an earlier release plays most of them to
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from malachi_model.checker.calls.environment import Injected, new_backend
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Step,
@@ -36,7 +37,6 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     seal_command,
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
 from malachi_model.reference.releases import Release
 from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
 from malachi_model.reference.releases.v0_30_0.topics import CreatedAt, DeletedAt

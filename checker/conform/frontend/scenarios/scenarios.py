@@ -11,6 +11,16 @@ from functools import cache
 from importlib.resources import files
 from pathlib import Path
 
+from malachi_model.checker.calls.calls import PROFILES, plain_options
+from malachi_model.checker.calls.environment import Backend, Injected
+from malachi_model.checker.calls.event_recorder import OuterEvent
+from malachi_model.checker.calls.recorded_calls import ARGUMENTS, write_args
+from malachi_model.checker.calls.recorded_calls import write_reply as written_reply
+from malachi_model.checker.calls.recording_codecs import codec_for
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+    WIRE_OPERATIONS,
+)
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Fork,
@@ -18,6 +28,7 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     Step,
     ViewOf,
 )
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import new_call_run
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import (
@@ -29,18 +40,7 @@ from malachi_model.checker.model.cases.case_types import (
 )
 from malachi_model.checker.model.cases.machine import MadeCall, encode_args, parse_open_options
 from malachi_model.checker.model.cases.recordings import case_of_recording
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.calls.calls import PROFILES, plain_options
-from malachi_model.checker.model.malachi.calls.environment import Backend, Injected
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS, write_args
-from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply as written_reply
-from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
-from malachi_model.checker.model.malachi.calls.rules import Profile
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map

@@ -14,6 +14,16 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
+from malachi_model.checker.calls.environment import Injected, new_backend
+from malachi_model.checker.calls.event_recorder import OuterEvent
+from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.recorded_calls import (
+    ANSWERS,
+    ARGUMENTS,
+    read_args,
+    write_args,
+    write_reply,
+)
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     BY_OTHERS,
@@ -21,16 +31,6 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     has_plain_records,
 )
 from malachi_model.checker.model.cases.machine import CALLS, encode_args
-from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.recorded_calls import (
-    ANSWERS,
-    ARGUMENTS,
-    read_args,
-    write_args,
-    write_reply,
-)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import TopicPolicy
 

@@ -11,9 +11,9 @@ from dataclasses import replace
 from math import ceil
 from typing import Any, TypeVar
 
+from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
-from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.checker.support.shrinking import Shrinker, best_effort
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record

@@ -8,6 +8,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache, partial
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.environment import Injected, new_backend
 from malachi_model.checker.conform.frontend.checking.steps import (
     EPOCH,
     BrokerCall,
@@ -42,9 +45,6 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
 )
 from malachi_model.checker.conform.frontend.scenarios.release_scenarios import of_v0_30_0
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
 from malachi_model.reference import vnodes
 from malachi_model.spec import commands
 from malachi_model.spec.clauses import sentence_of

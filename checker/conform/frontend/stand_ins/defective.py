@@ -16,12 +16,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
 
-from malachi_model.checker.conform.frontend.stand_ins.serving import (
-    CrashError,
-    ReferenceAdapter,
-    reference_adapter,
-)
-from malachi_model.checker.model.malachi.calls.calls import (
+from malachi_model.checker.calls.calls import (
     CALLS,
     Answered,
     Arguments,
@@ -29,16 +24,21 @@ from malachi_model.checker.model.malachi.calls.calls import (
     Forwarder,
     Run,
 )
-from malachi_model.checker.model.malachi.calls.operations import (
+from malachi_model.checker.calls.operations import (
     OPERATIONS,
     Operation,
     operation_with,
 )
-from malachi_model.checker.model.malachi.calls.rules import Function, Profile
-from malachi_model.checker.model.malachi.defects import reading
+from malachi_model.checker.conform.frontend.stand_ins.serving import (
+    CrashError,
+    ReferenceAdapter,
+    reference_adapter,
+)
+from malachi_model.checker.defects import reading
+from malachi_model.checker.invariants.projection import sources_of
+from malachi_model.checker.invariants.queries import as_cursor
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
-from malachi_model.checker.model.malachi.invariants.queries import as_cursor
+from malachi_model.checker.rules.rules import Function, Profile
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

@@ -16,6 +16,26 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, BinaryIO, cast
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import Kind
+from malachi_model.checker.calls.environment import (
+    ANSWERS,
+    Effect,
+    Performed,
+    PolicyEffect,
+)
+from malachi_model.checker.calls.operations import (
+    OPERATIONS,
+    Operation,
+    wrap_operation,
+)
+from malachi_model.checker.calls.recorded_calls import metadata_of_vnode
+from malachi_model.checker.calls.serving_calls import (
+    SERVING_CALLS,
+    base_of,
+    serving_operation,
+)
+from malachi_model.checker.calls.wire_values import as_view, ring
 from malachi_model.checker.conform.frontend.checking.refreshes import Refresh
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import (
@@ -32,29 +52,9 @@ from malachi_model.checker.conform.transport.channel import AnswerFun
 from malachi_model.checker.conform.transport.messages import Message
 from malachi_model.checker.conform.transport.pipes_and_sockets import HOST, PORT, TOKEN
 from malachi_model.checker.conform.transport.reported_state import options, state
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import MalformedError, Term, count, text
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import Kind
-from malachi_model.checker.model.malachi.calls.environment import (
-    ANSWERS,
-    Effect,
-    Performed,
-    PolicyEffect,
-)
-from malachi_model.checker.model.malachi.calls.operations import (
-    OPERATIONS,
-    Operation,
-    wrap_operation,
-)
-from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of_vnode
-from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.calls.serving_calls import (
-    SERVING_CALLS,
-    base_of,
-    serving_operation,
-)
-from malachi_model.checker.model.malachi.calls.wire_values import as_view, ring
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, count, text
+from malachi_model.checker.rules.rules import Function
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options

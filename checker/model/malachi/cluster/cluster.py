@@ -23,7 +23,6 @@ which show internals, to the detectors of bugs and the monitors of repairs.
 
 from collections.abc import Collection, Hashable, Sequence
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.control_plane import ControlPlane
 from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
@@ -31,6 +30,7 @@ from malachi_model.checker.model.malachi.cluster.registry import ARRIVING, TASKS
 from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Unanswered
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference import calling
 from malachi_model.spec.vocabulary import Broker, SegmentId
 

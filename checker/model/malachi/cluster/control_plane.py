@@ -1,7 +1,6 @@
 """How a command reaches the control plane, takes effect, and is answered."""
 
-from malachi_model.checker.model.malachi.calls.errors import error_of
-from malachi_model.checker.model.malachi.calls.rules import NOW
+from malachi_model.checker.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.registry import arrival
 from malachi_model.checker.model.malachi.cluster.state import segment_in
 from malachi_model.checker.model.malachi.cluster.stores import Stores
@@ -13,6 +12,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Replied,
     VersionCounted,
 )
+from malachi_model.checker.rules.rules import NOW
 from malachi_model.reference import repairs, vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands

@@ -2,10 +2,10 @@
 
 from collections.abc import Hashable, Sequence
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.reporting import Reporting
 from malachi_model.checker.model.malachi.cluster.state import Setup, segment_name
 from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.spec.vocabulary import SegmentId
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 
+from malachi_model.checker.invariants.projection import blocks_in
 from malachi_model.checker.model.malachi.cluster.state import TOPIC, Surroundings, segment_name
-from malachi_model.checker.model.malachi.invariants.projection import blocks_in
 from malachi_model.checker.search.model import Parts
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log

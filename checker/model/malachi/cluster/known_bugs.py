@@ -14,10 +14,9 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
-from malachi_model.checker.machine.bug_files import (
+from malachi_model.checker.bugs.bug_files import (
     bugs_not_in,
 )
-from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Applied,
@@ -38,6 +37,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Unanswered,
     Wiped,
 )
+from malachi_model.checker.rules.rules import Copies, Rules
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import (
     active_segment,

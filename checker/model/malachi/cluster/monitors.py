@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
 
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.invariants.projection import sources_of
 from malachi_model.checker.model.malachi.cluster.known_bugs import Cluster
 from malachi_model.checker.model.malachi.cluster.refinement import Judged, abstract_steps
 from malachi_model.checker.model.malachi.guarantees.facts import Checked
@@ -31,7 +31,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Turned,
     VersionCounted,
 )
-from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import REPAIRS

@@ -12,11 +12,11 @@ They differ in when the message arrives:
 from collections.abc import Callable, Hashable, Sequence
 from typing import Concatenate, ParamSpec, Self
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.faults import Faults
 from malachi_model.checker.model.malachi.cluster.registry import ARRIVING
 from malachi_model.checker.model.malachi.cluster.state import STALE, Setup, Task, segment_name
 from malachi_model.checker.model.malachi.guarantees.internal_events import Missed
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
 Given = ParamSpec("Given")

@@ -10,6 +10,8 @@ takes records for durable (`mark`).
 from collections.abc import Iterator
 from functools import partial
 
+from malachi_model.checker.invariants import abstract_log
+from malachi_model.checker.invariants.abstract_log import Horizon, entry_in
 from malachi_model.checker.model.malachi.cluster.known_bugs import Cluster
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Applied,
@@ -17,8 +19,6 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Read,
     Turned,
 )
-from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon, entry_in
 from malachi_model.checker.support.formulas import Formula
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend

@@ -2,12 +2,12 @@
 
 from collections.abc import Hashable, Iterable, Sequence
 
-from malachi_model.checker.model.malachi.calls.errors import error_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.state import Setup
 from malachi_model.checker.model.malachi.cluster.variables import Variables
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.spec.vocabulary import Record, TopicName
 
 

@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from malachi_model.checker.model.malachi.calls.rules import WINDOW
-from malachi_model.checker.model.malachi.calls.todays_rules import CALLERS
 from malachi_model.checker.model.malachi.cluster.state import (
     BITS,
     RECORD_SIZE,
@@ -14,6 +12,8 @@ from malachi_model.checker.model.malachi.cluster.state import (
     racks_named,
     rank_of,
 )
+from malachi_model.checker.rules.rules import WINDOW
+from malachi_model.checker.rules.todays_rules import CALLERS
 from malachi_model.reference import hashing
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options, RankFun
 from malachi_model.reference.releases import NAMED, Release

@@ -9,7 +9,6 @@ from functools import cached_property
 from string import ascii_lowercase
 from typing import NamedTuple, TypeVar
 
-from malachi_model.checker.model.malachi.calls.rules import Copies
 from malachi_model.checker.model.malachi.cluster.state import (
     OTHER,
     TOPIC,
@@ -19,6 +18,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Surroundings,
     Task,
 )
+from malachi_model.checker.rules.rules import Copies
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.releases import NAMED

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.rules import WINDOW
+from malachi_model.checker.rules.rules import WINDOW
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Options
 from malachi_model.reference.repairs import Versions

@@ -3,13 +3,13 @@
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Literal
 
-from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.network import Network
 from malachi_model.checker.model.malachi.cluster.registry import arrival
 from malachi_model.checker.model.malachi.cluster.state import Setup, Wipe, segment_name
 from malachi_model.checker.model.malachi.cluster.variables import DISKS, segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import Copied, Removed, Wiped
+from malachi_model.checker.rules.rules import Copies, Rules
 from malachi_model.reference import calling, vnodes
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View

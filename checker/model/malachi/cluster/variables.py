@@ -3,7 +3,6 @@
 from collections.abc import Hashable, Sequence
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.state import (
     SHARED,
     Callers,
@@ -12,6 +11,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Surroundings,
 )
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Turned
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View

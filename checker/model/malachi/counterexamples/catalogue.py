@@ -3,7 +3,7 @@
 In each counterexample the unchanged reference breaks an invariant in some scope, and the shortest
 trace is recorded. If a counterexample no longer occurs, the reference or the scope has changed. All
 are listed in `catalogue.toml`, and the rules that fix them are in
-`model/malachi/fixes/trial_fixes.py`.
+`bugs/trial_fixes.py`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, Literal
 
+from malachi_model.checker.bugs import trial_fixes
 from malachi_model.checker.model.malachi.defects.seeding import model_with, script_with
-from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.scopes import rule_variants
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, mode_of
 from malachi_model.checker.search.chosen_invariants import invariant_names_of, judged_by

@@ -1,1 +1,1 @@
-"""The defects: bugs that are seeded on purpose, to show that an invariant catches each."""
+"""Puts the seeded defects of `checker/defects/` into the scopes that show them."""

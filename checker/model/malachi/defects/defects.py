@@ -1,23 +1,18 @@
 """The named defects: seeded bugs, each caught by an invariant after a known number of steps."""
 
 from collections.abc import Mapping
+from dataclasses import fields
 
-from malachi_model.checker.model.malachi.defects import (  # noqa: F401 # what they seed is kept
-    controlplane,
-    producing,
-    reading,
-    refreshing,
-    rolling,
-    stores,
-)
-from malachi_model.checker.model.malachi.defects.seeding import SEEDED, Defect
+from malachi_model.checker.defects.listing import SEEDED_BY_NAME
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 
-DEFECTS: tuple[Defect, ...] = tuple(
-    sorted((each for each in SEEDED if each.number), key=lambda defect: defect.name)
-)
-UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.number)
+DEFECTS_BY_NAME: Mapping[str, Defect] = {
+    name: Defect(*(getattr(each, it.name) for it in fields(each)))
+    for name, each in SEEDED_BY_NAME.items()
+}
+DEFECTS: tuple[Defect, ...] = tuple(each for each in DEFECTS_BY_NAME.values() if each.number)
+UNNUMBERED: tuple[Defect, ...] = tuple(each for each in DEFECTS_BY_NAME.values() if not each.number)
 """The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
-DEFECTS_BY_NAME: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
 """Maps the id of a former known counterexample to the id of the defect that replaced it.
 

@@ -17,21 +17,21 @@ from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.machine.user_files import UserFiles
-from malachi_model.checker.machine.user_sources import UserSource
-from malachi_model.checker.model.malachi.bugs.bugs import (
+from malachi_model.checker.bugs.bugs import (
     BUGS,
     Bug,
 )
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.plan import (
     FIX_ORDER,
     advised_changes,
     bugs_closed_by,
     step_of,
 )
-from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, Function, Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.machine.user_code.user_files import UserFiles
+from malachi_model.checker.machine.user_code.user_sources import UserSource
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
+from malachi_model.checker.rules.rules import COMPOSITE, RAFT, Function, Rules
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.checker.support.errors import EndlessRuleError
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.rule_errors import as_rule_error

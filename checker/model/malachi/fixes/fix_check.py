@@ -8,10 +8,8 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import PLAN_RELEASE
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.plan import PLAN_RELEASE
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
@@ -30,6 +28,8 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import (
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
+from malachi_model.checker.rules.rules import Rules
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.reference.releases import NAMED, Release
 
 CASES: Mapping[str, str] = {

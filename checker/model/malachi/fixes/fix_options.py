@@ -3,21 +3,21 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.machine.bug_files import (
+from malachi_model.checker.bugs.bug_files import (
     is_in,
     on_release,
     remainders_in,
     where_shown,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.bugs import Bug, reachable_counterexamples
+from malachi_model.checker.bugs.plan import (
     PLAN_RELEASE,
     advised_changes,
     earlier_fixes,
     planned_repairs,
     step_of,
 )
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
 from malachi_model.reference.releases import Release
 

@@ -13,19 +13,19 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.acts.auditing import demand_service
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import Task, range_name
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, Harms
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening
 from malachi_model.checker.model.malachi.guarantees.violations import by_subject
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.drawing import Drawer
 from malachi_model.checker.model.malachi.random.mixes import draw_cluster
 from malachi_model.checker.model.malachi.random.player import Player, play_as
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.spec.answers import Answer, Consumed, Holding, Written
 from malachi_model.spec.vocabulary import RangeId
 

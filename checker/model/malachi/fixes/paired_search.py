@@ -7,7 +7,6 @@ another. So each prefix of each interleaving is a run of its own, which ends wit
 from collections.abc import Iterator
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -16,6 +15,7 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import (
     HarmPlayer,
     with_todays_nodes,
 )
+from malachi_model.checker.rules.rules import Rules
 
 Steps = tuple[RunStep, ...]
 

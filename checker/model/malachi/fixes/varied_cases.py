@@ -8,12 +8,12 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import range_name, segment_name
 from malachi_model.checker.model.malachi.fixes.paired_runs import HarmPlayer
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.vocabulary import State
 

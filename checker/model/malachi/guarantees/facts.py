@@ -4,7 +4,7 @@ No fact shows a frontend's internal state, such as its offset counters or pendin
 string among the facts is a phrase for the reader of a trace.
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -549,3 +549,10 @@ def size_of(records: tuple[Record, ...]) -> int:
         39 + len(each.key or b"") + len(each.value) + sum(8 + len(k + v) for k, v in each.headers)
         for each in records
     )
+
+
+def repair_verdicts(facts: Iterable[Fact]) -> tuple[frozenset[str], frozenset[str]]:
+    """Return the names of the repair invariants that a step broke, and of all that it checked."""
+    found = [each for each in facts if type(each) is Checked]
+    broken = frozenset(each.invariant for each in found if not each.holds)
+    return broken, frozenset(each.invariant for each in found)

@@ -11,6 +11,7 @@ from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
+from malachi_model.checker.invariants.of_harm import INVARIANTS_BY_ANSWER
 from malachi_model.checker.model.malachi.guarantees import (
     closing,
     consumers,
@@ -21,7 +22,6 @@ from malachi_model.checker.model.malachi.guarantees import (
     requests,
 )
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS_BY_ANSWER
 from malachi_model.checker.model.malachi.guarantees.notes import (
     OF_EXPOSURE,
     OF_HISTORY,

@@ -7,10 +7,10 @@ goes to each promise whose parameter has this type: here, `no_acknowledged_recor
 
 from itertools import takewhile
 
+from malachi_model.checker.invariants.of_harm import broken_invariants
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.malachi.guarantees.freshness import defer_records, due_without_end
-from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observation import DUPLICATE, Observation
 from malachi_model.checker.model.malachi.guarantees.requests import is_placement_impossible, on_set

@@ -8,22 +8,22 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cache
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.state import POLICIES, Task
-from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.guarantees.observer import Observer
-from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import STRICT, Tolerance
-from malachi_model.checker.model.malachi.invariants.run_checker import (
+from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.known_counterexamples import STRICT, Tolerance
+from malachi_model.checker.invariants.of_harm import INVARIANTS
+from malachi_model.checker.invariants.run_checker import (
     OF_AUTHORITATIVE,
     RunChecker,
     why_not_judged,
 )
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.state import POLICIES, Task
+from malachi_model.checker.model.malachi.guarantees.facts import Fact
+from malachi_model.checker.model.malachi.guarantees.observer import Observer
+from malachi_model.checker.model.malachi.guarantees.violations import Violation
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer, VerdictPlayer
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS, Run
+from malachi_model.checker.rules.rules import Rules
 
 UNSOUND = "an_acknowledged_record_stands_in_the_queue_of_its_key"
 """It raises false alarms in the cluster model: after a split and a produce, with any rules."""

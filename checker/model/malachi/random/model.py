@@ -13,7 +13,10 @@ from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.in_force import invariants_in_force
+from malachi_model.checker.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.search.checked_model import cluster_model
 from malachi_model.checker.model.malachi.cluster.search.ordered import (
     OrderedSpace,
@@ -23,16 +26,11 @@ from malachi_model.checker.model.malachi.cluster.search.ordered import (
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.random.demands import DemandingVerdictPlayer, demandable
 from malachi_model.checker.model.malachi.random.experiments import causes_in
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.random.rule_invariants import (
-    VerdictPlayer,
-    invariants_in_force,
-)
+from malachi_model.checker.model.malachi.random.rule_invariants import VerdictPlayer
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.vnodes import merged
 

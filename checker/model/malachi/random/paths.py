@@ -15,7 +15,6 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from string import ascii_lowercase
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, STEP
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
@@ -24,6 +23,7 @@ from malachi_model.checker.model.malachi.cluster.search.space import Doing
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import STALE, Task
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.checker.search.report import Trace
 

@@ -18,18 +18,18 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import TOPIC
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.malachi.random.free_choices import FreeChoices, choices_in
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
+from malachi_model.checker.rules.rules import Rules
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.pool import NewPython, make_calls
 from malachi_model.checker.versions import recorded_rules

@@ -10,13 +10,13 @@ guarantees checks them all, and a single run checks the one that its setting `de
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.calls.events import Event
+from malachi_model.checker.invariants.projection import listing_in, range_entry
+from malachi_model.checker.invariants.queries import as_cursor
+from malachi_model.checker.invariants.subjects import commands_in, effects_of
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
-from malachi_model.checker.model.malachi.invariants.projection import listing_in, range_entry
-from malachi_model.checker.model.malachi.invariants.queries import as_cursor
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in, effects_of
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import View, merged

@@ -9,9 +9,9 @@ from functools import cache
 from itertools import starmap
 from typing import NamedTuple
 
-from malachi_model.checker.model.common.scopes_file import Table
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.scopes.small_models import Settings, small_models
+from malachi_model.checker.scope_files.scopes_file import Table
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, OutOfTimeError

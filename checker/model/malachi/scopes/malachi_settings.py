@@ -3,7 +3,9 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 
-from malachi_model.checker.model.common.scopes_file import (
+from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
+from malachi_model.checker.model.malachi.scopes.small_models import small_models
+from malachi_model.checker.scope_files.scopes_file import (
     Table,
     error_at,
     out_of_bounds,
@@ -11,8 +13,6 @@ from malachi_model.checker.model.common.scopes_file import (
     type_mistakes,
     unknown_words,
 )
-from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
-from malachi_model.checker.model.malachi.scopes.small_models import small_models
 
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
 BOUNDS_OF_A_SCRIPT = {

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
-from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
-from malachi_model.checker.model.malachi.invariants.projection import segments_in
+from malachi_model.checker.invariants.projection import segments_in
+from malachi_model.checker.rules.first_topic import TOPIC
+from malachi_model.checker.rules.rules import NOW, Rules
 from malachi_model.reference import store, vnodes
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import segments_of

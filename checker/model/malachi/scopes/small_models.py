@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cache
 from typing import Any, NamedTuple, Protocol
 
-from malachi_model.checker.model.common.scopes_file import Table
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.registry import SMALL_MODELS, not_installed
+from malachi_model.checker.rules.rules import Rules
+from malachi_model.checker.scope_files.scopes_file import Table
 from malachi_model.checker.search.model import Model, Parts
 
 _CACHE_IGNORES = ("not_installed",)

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
 from typing import NamedTuple
 
-from malachi_model.checker.machine.bug_files import (
+from malachi_model.checker.bugs.bug_files import (
     where_shown,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import (
+from malachi_model.checker.bugs.bugs import (
     BUGS,
     FIRST,
     FIXED,
@@ -22,15 +22,15 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BugStatus,
     file_of,
 )
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.plan import (
     PLAN,
     TRIAL,
     TRIED_BUGS,
     earlier_fixes,
     planned_repairs,
 )
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
+from malachi_model.checker.bugs.protocol_bugs import ASSUMED, ProtocolBug
+from malachi_model.checker.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     all_assumptions,

@@ -9,14 +9,14 @@ from dataclasses import replace
 from shlex import quote
 from textwrap import fill
 
-from malachi_model.checker.model.malachi.bugs.bugs import (
+from malachi_model.checker.bugs.bugs import (
     REPOSITORY,
     Bug,
     BugEvidence,
     BugStatus,
     file_of,
 )
-from malachi_model.checker.model.malachi.bugs.today import Status
+from malachi_model.checker.bugs.today import Status
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import stories
 from malachi_model.checker.report.malachi.bugs.bug_overview import (

@@ -8,11 +8,12 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.bugs.protocol_bugs import fixes_of, protocol_bug_of
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, why_left_out
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of, protocol_bug_of
+from malachi_model.checker.machine.settings.budgets import MachineSettings
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -20,7 +21,6 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect, script_with_defect
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, scope_entries
 from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches

@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from malachi_model.checker.model.malachi.bugs.bugs import bug_shown_by
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+from malachi_model.checker.bugs.bugs import bug_shown_by
+from malachi_model.checker.bugs.protocol_bugs import (
     ASSUMED,
     protocol_bug_of,
     repair_in_words,
 )
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     KnownCounterexample,

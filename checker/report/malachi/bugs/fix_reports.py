@@ -3,16 +3,15 @@
 import json
 from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.model.malachi.bugs.bugs import (
+from malachi_model.checker.bugs.bugs import (
     Bug,
 )
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.plan import (
     FIX_ORDER,
     PLAN_RELEASE,
     FixStep,
     step_of,
 )
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_options import (
     FixOption,
@@ -25,6 +24,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import (
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, FixResult, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, Logged
 from malachi_model.checker.report.malachi.runs.notation import script_text
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.support.wording import counted
 
 HARMS = {

@@ -10,7 +10,7 @@ from importlib.resources import files
 from string import Template
 from textwrap import fill, indent
 
-from malachi_model.checker.model.malachi.bugs.bugs import Bug
+from malachi_model.checker.bugs.bugs import Bug
 
 FOLDER = files("malachi_model.checker.report.malachi.exunit")
 BODIES = FOLDER / "tests_of_bugs"

@@ -4,12 +4,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
+from malachi_model.checker.invariants.of_harm import broken_invariants
 from malachi_model.checker.model.malachi.cluster.search.model import (
     answers_by_task,
     answers_in,
     excused_by,
 )
-from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.random.paths import transitions_of
 from malachi_model.checker.report.malachi.runs.notation import (
     NAMES,

@@ -11,8 +11,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.machine.counterexamples.transitions import harm_at_end
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.malachi_stories import (
     RunStory,

@@ -9,12 +9,12 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.machine.bug_files import (
+from malachi_model.checker.bugs.bug_files import (
     is_in,
 )
+from malachi_model.checker.invariants import UNLISTED
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.invariants import UNLISTED
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
@@ -23,7 +23,7 @@ from malachi_model.checker.versions.patching import clear_caches
 from malachi_model.checker.versions.tracing import tracing_calls
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
+    from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
 
 UNLISTED_HARM = "a harm that no listed bug explains, but that our fixes cure"
 
@@ -38,7 +38,7 @@ def with_counterexamples(verdict: str, causes: Sequence[str]) -> str:
 
 def bugs_behind(causes: Sequence[str]) -> list[str]:
     """Return the known bugs behind some names, each of a counterexample or of a bug."""
-    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
+    from malachi_model.checker.bugs.bugs import bug_name_of
 
     return list(dict.fromkeys(bug for cause in causes if (bug := bug_name_of(cause))))
 
@@ -58,7 +58,7 @@ def may_be_known(scope: Scope) -> bool:
     """
     if scope.size or scope.extension or scope.machine:
         return False
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs
+    from malachi_model.checker.bugs.protocol_bugs import open_bugs
     from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 
     tolerated = tolerated_counterexamples(scope.name)
@@ -69,7 +69,7 @@ def counterexamples_shown_by(scope: Scope) -> list[str]:
     """Return the known counterexamples that a scope's script was written to show,
     with any settings.
     """
-    from malachi_model.checker.model.malachi.bugs.today import STATUSES
+    from malachi_model.checker.bugs.today import STATUSES
 
     base = parse_name(scope.name).base
     return [name for name, each in STATUSES.items() if parse_name(each.scope).base == base]
@@ -77,7 +77,7 @@ def counterexamples_shown_by(scope: Scope) -> list[str]:
 
 def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
     """Return the known bugs that a script's run triggers, and that can cause its violation."""
-    from malachi_model.checker.model.malachi.bugs.today import bugs_open_in
+    from malachi_model.checker.bugs.today import bugs_open_in
     from malachi_model.checker.report.malachi.runs.messages import replay_steps
 
     triggered = {bug for step in replay_steps(scope.build(), trace) for bug in step.triggered}
@@ -91,7 +91,7 @@ def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:
 
     It is not if an edit has changed one of its steps.
     """
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs, protocol_bug_of
+    from malachi_model.checker.bugs.protocol_bugs import open_bugs, protocol_bug_of
 
     if not may_be_known(scope):
         return None

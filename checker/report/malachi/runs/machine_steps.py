@@ -7,7 +7,9 @@ an action does to a client or to a disk within its own step is read from the sta
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from malachi_model.checker.machine.labels import (
+from malachi_model.checker.calls.errors import error_of
+from malachi_model.checker.machine.counterexamples.transitions import Transition, transitions_in
+from malachi_model.checker.machine.steps.labels import (
     actor_of,
     call_text,
     concerns_a_frontend,
@@ -15,11 +17,9 @@ from malachi_model.checker.machine.labels import (
     shortened,
     step_text,
 )
-from malachi_model.checker.machine.lists import is_to_broker
-from malachi_model.checker.machine.moves import SETTLING, move_text
-from malachi_model.checker.machine.transitions import Transition, transitions_in
-from malachi_model.checker.machine.variables import values_of
-from malachi_model.checker.model.malachi.calls.errors import error_of
+from malachi_model.checker.machine.steps.lists import is_to_broker
+from malachi_model.checker.machine.steps.moves import SETTLING, move_text
+from malachi_model.checker.machine.steps.variables import values_of
 from malachi_model.checker.report.malachi.runs.shown_steps import (
     CLIENT,
     PLANE,

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.machine.counterexamples.transitions import harm_at_end
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.transitions import harm_at_end
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.machine.searching.model import is_machine
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.report.common.severity import STAKES, severity_of
 from malachi_model.checker.report.common.story_parts import (
@@ -212,7 +212,7 @@ def first_run_lines(scope: Scope, trace: Trace) -> list[str]:
 
 def _harms_in_cluster(model: Model, trace: Trace) -> list[str] | None:
     """Return what clients met in a run of the cluster; None if it only breaks a rule."""
-    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
+    from malachi_model.checker.invariants.of_harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
     from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms  # noqa: PLC0415 - as above
 
     if trace.law.name not in INVARIANTS:

@@ -13,9 +13,9 @@ from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.calls.events import Event
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.machine.searching.model import is_machine
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words, mark_lines
 from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import NAMES, record_text, script_text
@@ -209,7 +209,7 @@ def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: M
     if is_machine(before):
         told = replay_move(step, before, taken, earlier)
         return Result(told.label, list(exchange_lines(told.messages)), taken.parts, {})
-    from malachi_model.checker.model.malachi.calls.step_events import events_in
+    from malachi_model.checker.calls.step_events import events_in
     from malachi_model.checker.report.malachi.runs.messages import replay_step
 
     told = replay_step(step, before, taken, earlier)

@@ -9,14 +9,18 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.machine.model import is_machine
-from malachi_model.checker.machine.moves import move_text
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
-from malachi_model.checker.model.malachi.calls.errors import error_of
-from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
-from malachi_model.checker.model.malachi.calls.events import Event
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
-from malachi_model.checker.model.malachi.calls.step_events import events_in
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
+from malachi_model.checker.calls.errors import error_of
+from malachi_model.checker.calls.event_recorder import AnyEvent, OuterEvent
+from malachi_model.checker.calls.events import Event
+from malachi_model.checker.calls.step_events import events_in
+from malachi_model.checker.invariants.subjects import (
+    commands_in,
+    effects_of,
+    is_unanswered,
+)
+from malachi_model.checker.machine.searching.model import is_machine
+from malachi_model.checker.machine.steps.moves import move_text
 from malachi_model.checker.model.malachi.cluster.acts.rolling import settle
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.control_plane import command_lands
@@ -32,11 +36,6 @@ from malachi_model.checker.model.malachi.cluster.state import (
 )
 from malachi_model.checker.model.malachi.cluster.variables import CONTROL, SURROUNDINGS
 from malachi_model.checker.model.malachi.guarantees import facts, internal_events
-from malachi_model.checker.model.malachi.invariants.subjects import (
-    commands_in,
-    effects_of,
-    is_unanswered,
-)
 from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster
@@ -56,6 +55,7 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     state_text,
     view_texts,
 )
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.differences import diff_lines

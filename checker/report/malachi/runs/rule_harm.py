@@ -4,14 +4,13 @@ from collections.abc import Collection
 from contextlib import suppress
 from itertools import product
 
+from malachi_model.checker.invariants.of_harm import INVARIANTS, broken_invariants
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import Defect, build_skipping
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.scopes.defect_harms import find_harm, why_harmless
 from malachi_model.checker.report.common.severity import STAKES, severity_of
@@ -22,6 +21,7 @@ from malachi_model.checker.report.malachi.runs.answer_harm import (
 )
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.symptoms import NO_HARM
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from html import escape
 from textwrap import wrap
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.report.common.story_parts import legend_sentences
 from malachi_model.checker.report.malachi.runs import notation
 from malachi_model.checker.report.malachi.runs.shown_steps import LANES, Message, ShownStep

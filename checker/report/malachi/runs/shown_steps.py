@@ -4,8 +4,8 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from malachi_model.checker.machine import labels
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.bugs.protocol_bugs import ProtocolBug
+from malachi_model.checker.machine.steps import labels
 from malachi_model.spec.vocabulary import SegmentId
 
 CLIENT, PLANE, OTHER = "client", labels.PLANE, "other caller"

@@ -5,12 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from malachi_model.checker.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
-from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.model.malachi.random.paths import script_of_trace, transitions_of
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
@@ -19,10 +19,10 @@ from malachi_model.checker.model.malachi.random.shrinking import (
     has_audit_acts,
     script_of,
 )
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, rules_of
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.model.scopes.scopes import scope_with
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

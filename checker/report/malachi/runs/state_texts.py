@@ -8,10 +8,10 @@ from contextlib import suppress
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.machine.labels import shortened
-from malachi_model.checker.machine.model import is_machine
-from malachi_model.checker.machine.variables import fields_in, frontends_in
-from malachi_model.checker.model.malachi.calls.errors import error_of
+from malachi_model.checker.calls.errors import error_of
+from malachi_model.checker.machine.searching.model import is_machine
+from malachi_model.checker.machine.steps.labels import shortened
+from malachi_model.checker.machine.steps.variables import fields_in, frontends_in
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
     record_text,

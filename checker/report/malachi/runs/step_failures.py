@@ -14,8 +14,8 @@ from dataclasses import fields, is_dataclass
 from types import FrameType
 from typing import NamedTuple
 
-from malachi_model.checker.machine.moves import changes_nothing
-from malachi_model.checker.machine.variables import fields_of
+from malachi_model.checker.machine.steps.moves import changes_nothing
+from malachi_model.checker.machine.steps.variables import fields_of
 from malachi_model.checker.versions.tracing import tracing_calls
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step

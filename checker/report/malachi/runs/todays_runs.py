@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
 from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.search.explore import search

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.scopes.naming import model_named
+from malachi_model.checker.rules.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
 from malachi_model.extensions.archive.mechanisms.progress import FAIR

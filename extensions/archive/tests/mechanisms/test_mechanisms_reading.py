@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.scopes.naming import rules_of
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.extensions.archive.mechanisms.formatting import of_reader

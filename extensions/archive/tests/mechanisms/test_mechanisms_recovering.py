@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE
-from malachi_model.checker.model.malachi.invariants.projection import seen_by
+from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.scopes.naming import model_of_scope
+from malachi_model.checker.rules.first_topic import RANGE
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.extensions.archive.mechanisms.formatting import format_one_range

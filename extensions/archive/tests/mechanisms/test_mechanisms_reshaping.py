@@ -9,10 +9,10 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.scopes.naming import rules_of
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.chosen_invariants import judged_by

@@ -9,8 +9,8 @@ A *vnode* is a shard of the control plane. A frontend's *journal* has its own re
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.scopes.naming import model_named as built
+from malachi_model.checker.rules.first_topic import TOPIC
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.extensions.archive.mechanisms.calling import commanded

@@ -25,10 +25,8 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.calls.first_topic import RANGE
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
+from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.prove.contracts.names import invariant_names as names_in_both_proofs
 from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.checker.prove.engine.stand_ins import LazySeen
@@ -39,6 +37,8 @@ from malachi_model.checker.prove.proof_run import (
     cached_prover,
     prove_in_parallel,
 )
+from malachi_model.checker.rules.first_topic import RANGE
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.archive.prove.closure import SHAPE

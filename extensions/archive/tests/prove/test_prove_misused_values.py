@@ -4,7 +4,7 @@ import inspect
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE
+from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.extensions.archive.prove.obligations import obligations
 from malachi_model.extensions.archive.prove.proving import prove_obligation
 from malachi_model.reference import producing, store

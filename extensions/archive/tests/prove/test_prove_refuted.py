@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.reports.outcome import ProofOutcome
+from malachi_model.checker.rules.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit

@@ -12,9 +12,8 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
+from malachi_model.checker.invariants.known_counterexamples import RECOGNISERS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.engine.integers import (
 )
 from malachi_model.checker.prove.engine.regions import EVERYWHERE, NOWHERE, Regions
 from malachi_model.checker.prove.engine.stand_ins import with_concrete_integers
+from malachi_model.checker.rules.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits

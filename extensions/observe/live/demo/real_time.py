@@ -13,8 +13,7 @@ from itertools import count
 from random import Random
 from typing import Concatenate
 
-from malachi_model.checker.model.malachi.calls.errors import error_of
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.acts import (
     coordinating,
     producing,
@@ -30,6 +29,7 @@ from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Ta
 from malachi_model.checker.model.malachi.cluster.steps.stepping import initial_variables
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.extensions.observe.live.clock import monotonic
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata

@@ -10,10 +10,10 @@ from functools import partial
 from itertools import combinations
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.cluster.acts import coordinating, refreshing, rolling
 from malachi_model.checker.model.malachi.cluster.acts.leading import colocated_frontend
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.rules.rules import RAFT, Rules, with_changes
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.extensions.observe.live.connections import Address, describe_error
 from malachi_model.extensions.observe.live.demo.g1 import G1Session

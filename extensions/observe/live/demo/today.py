@@ -7,7 +7,6 @@ import asyncio
 from dataclasses import replace
 from itertools import count
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts import (
     operating,
     producing,
@@ -16,6 +15,7 @@ from malachi_model.checker.model.malachi.cluster.acts import (
 )
 from malachi_model.checker.model.malachi.cluster.acts.leading import serving_frontend
 from malachi_model.checker.model.malachi.cluster.state import Request, rank_of
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.extensions.observe.live.demo.real_time import (
     BROKERS,
     DELAY,

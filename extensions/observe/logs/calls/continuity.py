@@ -21,8 +21,8 @@ from functools import cache
 from math import inf
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.common.terms import MalformedError, Term, count, fields
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, count, fields
 from malachi_model.checker.support.wording import id_text, unknown
 from malachi_model.extensions.observe.logs.calls.logged_calls import (
     UNSAID,

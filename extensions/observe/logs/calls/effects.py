@@ -5,9 +5,16 @@ These requests (commands, batches and reads) are the call's effects.
 
 from typing import Any
 
+from malachi_model.checker.calls import environment, recorded_calls
+from malachi_model.checker.calls.environment import (
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+)
+from malachi_model.checker.calls.recording_codecs import codec_for
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
-from malachi_model.checker.model.common.terms import (
+from malachi_model.checker.json_codecs.terms import (
     Term,
     field,
     fields,
@@ -16,13 +23,6 @@ from malachi_model.checker.model.common.terms import (
     whole,
     wrong_value,
 )
-from malachi_model.checker.model.malachi.calls import environment, recorded_calls
-from malachi_model.checker.model.malachi.calls.environment import (
-    CommandAnswer,
-    CommandEffect,
-    Effect,
-)
-from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.extensions.observe.logs.calls.logged_calls import UNSAID, LoggedCall
 from malachi_model.extensions.observe.logs.formats import log_format
 from malachi_model.extensions.observe.logs.formats.log_format import Line, LogEvent, parse_records

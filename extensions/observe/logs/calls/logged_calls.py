@@ -15,6 +15,20 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls import environment
+from malachi_model.checker.calls.calls import CALLS, Answered, Arguments, Mode
+from malachi_model.checker.calls.environment import (
+    Backend,
+    CommandEffect,
+    Effect,
+    ReadEffect,
+)
+from malachi_model.checker.calls.operations import OPERATIONS, with_repair_changes
+from malachi_model.checker.calls.recorded_calls import (
+    REQUESTS,
+    reply_writer,
+    write_reply,
+)
 from malachi_model.checker.conform.frontend.checking import behaviours, mismatches, pages
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     PossibleState,
@@ -24,21 +38,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
 from malachi_model.checker.conform.frontend.checking.orders import reordered_calls
 from malachi_model.checker.conform.frontend.checking.steps import EPOCH
 from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
-from malachi_model.checker.model.common.terms import Term
-from malachi_model.checker.model.malachi.calls import environment
-from malachi_model.checker.model.malachi.calls.calls import CALLS, Answered, Arguments, Mode
-from malachi_model.checker.model.malachi.calls.environment import (
-    Backend,
-    CommandEffect,
-    Effect,
-    ReadEffect,
-)
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, with_repair_changes
-from malachi_model.checker.model.malachi.calls.recorded_calls import (
-    REQUESTS,
-    reply_writer,
-    write_reply,
-)
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.extensions.observe.logs.formats.log_format import (
     KIND_OF,

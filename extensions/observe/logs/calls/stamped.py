@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from malachi_model.checker.calls.calls import CALLS
+from malachi_model.checker.calls.environment import CommandAnswer, Installed
 from malachi_model.checker.conform.frontend.checking.mismatches import rule_id_of_state
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.calls.environment import CommandAnswer, Installed
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls import effects
 from malachi_model.extensions.observe.logs.calls.logged_calls import (

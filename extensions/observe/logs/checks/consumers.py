@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.calls.environment import ReadEffect
+from malachi_model.checker.calls.environment import ReadEffect
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.logged_calls import LoggedCall
 from malachi_model.extensions.observe.logs.calls.stamped import stamp_before

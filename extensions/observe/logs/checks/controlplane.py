@@ -15,10 +15,10 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Any, NamedTuple
 
+from malachi_model.checker.calls.recorded_calls import write_reply
+from malachi_model.checker.json_codecs.terms import Term, count, field
 from malachi_model.checker.model.cases.broken_rules import COMMANDS
-from malachi_model.checker.model.common.terms import Term, count, field
-from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
+from malachi_model.checker.rules.repairs import OF_PLANE, decide_command
 from malachi_model.checker.support.wording import id_text, in_brief
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch
 from malachi_model.extensions.observe.logs.checks.repair_memory import (

@@ -18,6 +18,7 @@ from dataclasses import fields
 from functools import partial
 from math import inf
 
+from malachi_model.checker.calls.calls import CALLS
 from malachi_model.checker.conform.frontend.checking.behaviours import planned_ranges
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     rule_id_of_call,
@@ -28,8 +29,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     missing_repair,
     repair_wrappers,
 )
-from malachi_model.checker.model.common.terms import whole
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.json_codecs.terms import whole
 from malachi_model.extensions.observe.logs.calls import logged_calls, stamped
 from malachi_model.extensions.observe.logs.calls.continuity import (
     RANGES,

@@ -18,7 +18,7 @@ from itertools import chain
 from math import inf
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.environment import ReadEffect
+from malachi_model.checker.calls.environment import ReadEffect
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.checks import delivery

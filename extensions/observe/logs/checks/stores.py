@@ -11,8 +11,8 @@ empty reason counts those that were checked.
 from collections import OrderedDict
 from typing import NamedTuple
 
-from malachi_model.checker.model.common.terms import MalformedError, count, field, whole
-from malachi_model.checker.model.malachi.calls import recorded_calls
+from malachi_model.checker.calls import recorded_calls
+from malachi_model.checker.json_codecs.terms import MalformedError, count, field, whole
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch

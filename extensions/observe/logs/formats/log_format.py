@@ -17,14 +17,14 @@ from typing import Any, NamedTuple, Self, TypeVar, cast
 
 from orjson import dumps, loads
 
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import MalformedError, count, items, text, whole
-from malachi_model.checker.model.common.wire_codecs import Reader
-from malachi_model.checker.model.malachi.calls import recorded_calls
-from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
-from malachi_model.checker.model.malachi.calls.repairs import repairs_in_header, rules_with
-from malachi_model.checker.model.malachi.calls.rules import view_with_own_command
+from malachi_model.checker.calls import recorded_calls
+from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.recording_codecs import RANGE, codec_for
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import MalformedError, count, items, text, whole
+from malachi_model.checker.json_codecs.wire_codecs import Reader
+from malachi_model.checker.rules.repairs import repairs_in_header, rules_with
+from malachi_model.checker.rules.rules import view_with_own_command
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.observe.logs.formats.times import UNITS, parse_time
 from malachi_model.reference import hashing, vnodes

@@ -1,9 +1,9 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
-from malachi_model.checker.model.common import json_schemas
-from malachi_model.checker.model.common.json_schemas import COUNT, WORD, Schema, array, open_record
-from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.malachi.calls.recording_codecs import NOUNS
+from malachi_model.checker.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.calls.recording_codecs import NOUNS
+from malachi_model.checker.json_codecs import json_schemas
+from malachi_model.checker.json_codecs.json_schemas import COUNT, WORD, Schema, array, open_record
 from malachi_model.extensions.observe.logs.formats.log_format import (
     FORMAT,
     FRONTEND_KINDS,

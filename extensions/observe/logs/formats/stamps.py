@@ -17,12 +17,12 @@ from operator import itemgetter
 from types import NoneType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.common import json_schemas, terms
-from malachi_model.checker.model.common.json_schemas import COUNT, FLAG, WHOLE, WORD, Schema, array
-from malachi_model.checker.model.common.terms import field, fields, items, text, wrong_value
-from malachi_model.checker.model.common.wire_codecs import memoize
-from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
+from malachi_model.checker.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.calls.recording_codecs import RANGE, codec_for
+from malachi_model.checker.json_codecs import json_schemas, terms
+from malachi_model.checker.json_codecs.json_schemas import COUNT, FLAG, WHOLE, WORD, Schema, array
+from malachi_model.checker.json_codecs.terms import field, fields, items, text, wrong_value
+from malachi_model.checker.json_codecs.wire_codecs import memoize
 from malachi_model.extensions.observe.logs.formats import log_format
 from malachi_model.extensions.observe.logs.formats.log_format import (
     KEPT,

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from malachi_model.checker.model.common.terms import MalformedError, wrong_value
+from malachi_model.checker.json_codecs.terms import MalformedError, wrong_value
 
 UNITS: Mapping[str, tuple[str, int]] = {
     "s": ("seconds", 10**9),

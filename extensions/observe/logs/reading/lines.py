@@ -23,7 +23,7 @@ from typing import cast
 
 import orjson
 
-from malachi_model.checker.model.common.terms import (
+from malachi_model.checker.json_codecs.terms import (
     MalformedError,
     count,
     field,

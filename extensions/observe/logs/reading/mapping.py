@@ -18,8 +18,8 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.model.common import terms
-from malachi_model.checker.model.common.terms import MalformedError, fields, items, text
+from malachi_model.checker.json_codecs import terms
+from malachi_model.checker.json_codecs.terms import MalformedError, fields, items, text
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml, shipped_toml
 from malachi_model.checker.support.wording import unknown

@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.model.common.terms import MalformedError, fields, items
+from malachi_model.checker.json_codecs.terms import MalformedError, fields, items
 from malachi_model.extensions.observe.logs.formats.log_format import (
     Line,
     contains_event,

@@ -2,7 +2,7 @@
 
 import re
 
-from malachi_model.checker.model.common.terms import MalformedError, Term, text
+from malachi_model.checker.json_codecs.terms import MalformedError, Term, text
 
 LONGEST = 100_000
 """The maximum length of a regular expression, as compiling needs 150 bytes per character."""

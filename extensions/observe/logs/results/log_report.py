@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
+from malachi_model.checker.rules.repairs import protocol_adjective
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,

@@ -19,12 +19,12 @@ from junitparser import JUnitXml
 
 from extensions.observe.tests.support.live_clusters import MARKUP, SECRET, demo, live
 from extensions.observe.tests.support.simulated_time import simulated_time
+from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.fix_options import recommended_option
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.bug_overview import planned_repairs
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.extensions.observe.commands import live_runner

@@ -25,7 +25,7 @@ from extensions.observe.tests.support.log_reports import gist_of
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.formats.log_format import FORMAT, range_id_of
 from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events

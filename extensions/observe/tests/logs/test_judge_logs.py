@@ -12,13 +12,13 @@ from functools import cache
 
 import pytest
 
+from malachi_model.checker.calls.unread_fields import UNREAD
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     READS,
     broker_with_bug,
     faulty_broker_named,
 )
-from malachi_model.checker.model.common.terms import to_json_line
-from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.json_codecs.terms import to_json_line
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs import log_checker
 from malachi_model.extensions.observe.logs.calls.continuity import (

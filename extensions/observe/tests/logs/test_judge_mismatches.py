@@ -2,12 +2,12 @@
 
 import pytest
 
-from malachi_model.checker.conform.frontend.checking.behaviours import Behaviour
-from malachi_model.checker.model.malachi.calls.environment import (
+from malachi_model.checker.calls.environment import (
     CommandEffect,
     ReadEffect,
     RoundTrip,
 )
+from malachi_model.checker.conform.frontend.checking.behaviours import Behaviour
 from malachi_model.extensions.observe.logs.calls.logged_calls import (
     LoggedCall,
     effects_mismatch,

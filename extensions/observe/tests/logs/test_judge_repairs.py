@@ -15,7 +15,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
 from malachi_model.reference.repair_table import REPAIRS

@@ -12,7 +12,7 @@ from extensions.observe.tests.logs.test_judge_input import correct, judge, lines
 from extensions.observe.tests.logs.test_judge_logs import OPENED, SEALED, append, fence
 from extensions.observe.tests.support.log_reports import gist_of
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.inputs.json_documents import one_object_per_line
 from malachi_model.extensions.observe.logs.formats.log_format import FORMAT

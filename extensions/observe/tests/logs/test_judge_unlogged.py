@@ -11,11 +11,11 @@ import pytest
 
 from extensions.observe.tests.logs.test_judge_logs import log
 from extensions.observe.tests.logs.test_judge_losses import RANGE
+from malachi_model.checker.calls.freedoms import alternative_sets
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.behaviours import with_rules
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
-from malachi_model.checker.model.malachi.calls.freedoms import alternative_sets
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.calls.continuity import SETS
 from malachi_model.extensions.observe.logs.formats.log_format import KINDS, RECOMMENDED

@@ -19,10 +19,10 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import (
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.cluster.registry import ACTS
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import (
+from malachi_model.checker.invariants.known_counterexamples import (
     Tolerance,
 )
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
 from malachi_model.reference.repair_table import REPAIRS

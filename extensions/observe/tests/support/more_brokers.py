@@ -14,13 +14,13 @@ segment that it has cached. It *owes a roll* while it still has to fence and sea
 from dataclasses import replace
 from functools import partial
 
+from malachi_model.checker.calls.calls import Forwarder
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     BOTH,
     HEALS,
     PRODUCES,
     broker_with_bug,
 )
-from malachi_model.checker.model.malachi.calls.calls import Forwarder
 from malachi_model.reference import ranges
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.maps import Map

@@ -16,8 +16,8 @@ segment that it has cached. It *owes a roll* while it still has to fence and sea
 from dataclasses import replace
 
 from extensions.observe.tests.support.more_brokers import broker
+from malachi_model.checker.calls.calls import Forwarder
 from malachi_model.checker.conform.frontend.stand_ins.defective import BOTH, HEALS, PRODUCES
-from malachi_model.checker.model.malachi.calls.calls import Forwarder
 from malachi_model.reference import ranges
 from malachi_model.reference.frontend import without
 from malachi_model.spec.commands import SetSegmentReplicas

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.report import InvariantReport, Trace
+from malachi_model.checker.support.statements import title_of
 from malachi_model.extensions.target.covering.search import Graph
 from malachi_model.extensions.target.covering.system import members
 from malachi_model.extensions.target.covering.witnesses import witness

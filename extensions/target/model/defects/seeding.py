@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
-from malachi_model.checker.model.common.statements import statement_in
+from malachi_model.checker.support.statements import statement_in
 from malachi_model.extensions.target.model.playing.liveness import Serve
 from malachi_model.extensions.target.model.playing.liveness_options import demand_beyond
 from malachi_model.extensions.target.model.playing.role_errors import playing

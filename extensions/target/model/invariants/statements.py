@@ -6,7 +6,7 @@ reports and the tables of the specification quote the text that stands next to t
 
 from collections.abc import Callable, Mapping
 
-from malachi_model.checker.model.common.statements import Statement, statement_in
+from malachi_model.checker.support.statements import Statement, statement_in
 from malachi_model.extensions.target.model.invariants.invariant_checker import (
     OWN,
     SAFETY_INVARIANTS,

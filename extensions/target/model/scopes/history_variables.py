@@ -22,8 +22,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, NamedTuple, cast
 
-from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
+from malachi_model.checker.support.statements import title_of
 from malachi_model.extensions.target.model.invariants.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.extensions.target.model.invariants.client_results import application_calls
 from malachi_model.extensions.target.model.invariants.copy_invariants import COPY_INVARIANTS

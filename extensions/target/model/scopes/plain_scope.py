@@ -22,8 +22,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.model import Law, Limit, Model, ProgressGoal
+from malachi_model.checker.support.statements import title_of
 from malachi_model.extensions.target.model.invariants.liveness_invariants import (
     every_valid_request_succeeds,
 )

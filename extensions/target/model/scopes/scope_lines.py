@@ -15,7 +15,7 @@ from itertools import pairwise, takewhile
 from string import digits
 from typing import NamedTuple, get_args
 
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.extensions.target.model.formats.codecs import BRIEF

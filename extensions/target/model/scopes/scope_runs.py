@@ -18,9 +18,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.model import Law, Model, Outcome, Parts, Step
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.statements import title_of
 from malachi_model.extensions.target.model.invariants.harms import Harm, subject_of
 from malachi_model.extensions.target.model.invariants.invariant_checker import OWN
 from malachi_model.extensions.target.model.invariants.ranking import worst_first

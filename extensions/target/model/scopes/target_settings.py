@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from itertools import takewhile
 
-from malachi_model.checker.model.common.scopes_file import (
+from malachi_model.checker.scope_files.scopes_file import (
     Table,
     error_at,
     out_of_bounds,

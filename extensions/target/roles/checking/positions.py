@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.model.common.terms import to_json_bytes
+from malachi_model.checker.json_codecs.terms import to_json_bytes
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.extensions.target.model.formats.codecs import WIRE
 from malachi_model.extensions.target.model.invariants.truth import range_name

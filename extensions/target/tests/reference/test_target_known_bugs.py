@@ -10,7 +10,7 @@ segment's replicas, the primary first, and `values()` is what a new consumer rea
 import pytest
 
 from extensions.target.tests.support.target_stage import ROOT, Stage, batch, either, kind
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs
+from malachi_model.checker.bugs.protocol_bugs import open_bugs
 from malachi_model.extensions.target.model.simulator.actions import Deliver, Restart, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (

@@ -1,7 +1,7 @@
 """Roles of the target in which a test has replaced some functions, to take a guard away."""
 
 from malachi_model import Roles
-from malachi_model.checker.library.own_functions import Watch
+from malachi_model.checker.overrides.own_functions import Watch
 from malachi_model.extensions.target.library.model_builder import roles_replacing
 from malachi_model.reference.target import store
 

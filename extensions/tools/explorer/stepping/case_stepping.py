@@ -8,14 +8,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, cast
 
+from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.call_cases import STAGES, CallCaseRun, SavedMessage
 from malachi_model.checker.model.cases.case_checker import checked_invariants, take_snapshot
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, CallStep, MessageStep
 from malachi_model.checker.model.cases.machine import MadeCall
 from malachi_model.checker.model.cases.value_paths import with_stored_ids
-from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.report.malachi.runs.notation import segment_text
 from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.wording import id_text, in_brief

@@ -5,14 +5,14 @@ cause lies elsewhere: in the rule that a seeded defect changes, in an assumption
 off, or, for a known bug, in a rule that the documented protocol lacks.
 """
 
-from malachi_model.checker.model.cases.case_types import Violated
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.protocol_bugs import (
     ASSUMED,
     PROTOCOL_BUGS,
     ProtocolBug,
     protocol_bug_of,
 )
+from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     assumption_named,

@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
+from malachi_model.checker.invariants.of_harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.checker.report.malachi.runs.notation import record_text, segment_text
 from malachi_model.checker.report.malachi.runs.symptoms import SYMPTOMS

@@ -12,13 +12,13 @@ from itertools import combinations
 from typing import Any
 
 from malachi_model import reference
-from malachi_model.checker.machine import transitions
-from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.labels import call_text, format_state
-from malachi_model.checker.machine.lists import code_of, messages_of
-from malachi_model.checker.machine.moves import SETTLING, Acting, Settling, changes_nothing
+from malachi_model.checker.machine.counterexamples import transitions
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
-from malachi_model.checker.machine.variables import state_of
+from malachi_model.checker.machine.settings.budgets import MachineSettings
+from malachi_model.checker.machine.steps.labels import call_text, format_state
+from malachi_model.checker.machine.steps.lists import code_of, messages_of
+from malachi_model.checker.machine.steps.moves import SETTLING, Acting, Settling, changes_nothing
+from malachi_model.checker.machine.steps.variables import state_of
 from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.scopes import added_invariants
 from malachi_model.checker.search.chosen_invariants import invariant_names_of

@@ -4,13 +4,13 @@ from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
 
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase
 from malachi_model.checker.model.cases.migration import callers_of
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.scopes.name_parts import with_release
+from malachi_model.checker.scope_files.name_parts import with_release
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping import stages

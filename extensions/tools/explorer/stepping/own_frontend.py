@@ -8,9 +8,9 @@ from pathlib import Path
 from malachi_model.checker.conform.searching.process import FrontendError
 from malachi_model.checker.conform.searching.search import AdapterSearch, configured
 from malachi_model.checker.conform.searching.selection import select
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.replays import moves_along
+from malachi_model.checker.machine.counterexamples.replays import moves_along
 from malachi_model.checker.machine.scopes.machine_scopes import with_change
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS, ExplorerSubject

@@ -16,20 +16,20 @@ from traceback import extract_tb
 from typing import Any
 from unittest.mock import patch
 
-from malachi_model.checker.api.checking import checked
-from malachi_model.checker.api.scope_checks import CheckResult, FinishedCheck
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
-from malachi_model.checker.library.confirmation import Confirmation
-from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.library.checking import checked
+from malachi_model.checker.library.scope_checks import CheckResult, FinishedCheck
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases.case_types import ScopeCase
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.users_code import with_users_code
+from malachi_model.checker.overrides.confirmation import Confirmation
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.report.searches.search_verdicts import judge_search
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.inputs import UnreadableError, read_python

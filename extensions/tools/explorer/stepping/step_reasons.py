@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.machine.labels import actor_of, shortened
-from malachi_model.checker.machine.lists import is_to_broker
-from malachi_model.checker.machine.transitions import Transition
-from malachi_model.checker.machine.variables import state_of, values_of
-from malachi_model.checker.model.malachi.calls.errors import error_of
+from malachi_model.checker.calls.errors import error_of
+from malachi_model.checker.machine.counterexamples.transitions import Transition
+from malachi_model.checker.machine.steps.labels import actor_of, shortened
+from malachi_model.checker.machine.steps.lists import is_to_broker
+from malachi_model.checker.machine.steps.variables import state_of, values_of
 from malachi_model.checker.report.malachi.runs.state_texts import brief, command_text
 from malachi_model.checker.report.malachi.runs.step_failures import Replay
 from malachi_model.checker.support.wording import listed

@@ -12,12 +12,16 @@ from functools import lru_cache
 from importlib.resources import files
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
-from malachi_model.checker.machine.bug_files import where_shown
-from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.bugs.bug_files import where_shown
+from malachi_model.checker.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug, BugStatus
+from malachi_model.checker.bugs.today import status_of
+from malachi_model.checker.findings.budgets import budget_showing
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.settings.budgets import BUDGETED, SETTINGS
+from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import (
@@ -30,9 +34,6 @@ from malachi_model.checker.model.cases.case_types import (
     Violated,
 )
 from malachi_model.checker.model.cases.scope_cases import fits_scope
-from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug, BugStatus
-from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.counterexamples import assumptions
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -41,7 +42,6 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.scopes import (
@@ -53,13 +53,13 @@ from malachi_model.checker.model.scopes.scopes import (
 )
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.report.malachi.runs import todays_runs
+from malachi_model.checker.scope_files.name_parts import RUN, parse_name
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
-from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import (
     NEXT,

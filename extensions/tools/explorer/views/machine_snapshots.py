@@ -4,9 +4,9 @@ Messages are drawn as the calls that they are, and any variable without a place 
 its own name. So a user's new message or variable needs no code here.
 """
 
-from malachi_model.checker.machine.labels import call_text
-from malachi_model.checker.machine.lists import is_to_broker
-from malachi_model.checker.machine.variables import fields_of
+from malachi_model.checker.machine.steps.labels import call_text
+from malachi_model.checker.machine.steps.lists import is_to_broker
+from malachi_model.checker.machine.steps.variables import fields_of
 from malachi_model.checker.report.malachi.runs.notation import range_text
 from malachi_model.checker.report.malachi.runs.state_texts import UNTOLD
 from malachi_model.checker.report.malachi.runs.step_failures import abandoned_records

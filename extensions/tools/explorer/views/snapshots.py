@@ -10,13 +10,6 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.first_topic import (
-    BROKERS,
-    RANGE,
-    first_view,
-    segment_of,
-)
-from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.cluster.search.open_search import Budget
 from malachi_model.checker.model.malachi.cluster.state import Callers, Surroundings, Task
 from malachi_model.checker.model.malachi.guarantees.notes import History
@@ -28,6 +21,13 @@ from malachi_model.checker.report.malachi.runs.notation import (
     small_model_text,
 )
 from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
+from malachi_model.checker.rules.first_topic import (
+    BROKERS,
+    RANGE,
+    first_view,
+    segment_of,
+)
+from malachi_model.checker.rules.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted

@@ -8,8 +8,8 @@ import pytest
 
 from extensions.tools.tests.explorer.test_explorer import after, look
 from malachi_model.checker.commands.main import run as main
-from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.tools.commands.explore import link_to, link_to_model
 from malachi_model.extensions.tools.explorer.stepping.open_run import Walk

@@ -6,14 +6,14 @@ from zipfile import ZipFile
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.tools.known_bugs.budgets import budget_showing
+from malachi_model.checker.findings.budgets import budget_showing
 from malachi_model.extensions.tools.explorer.bundle import zip_sources
 from malachi_model.extensions.tools.explorer.screens import handle_request
 from malachi_model.extensions.tools.explorer.stepping.screen_types import ScreenRequest

@@ -13,12 +13,12 @@ import pytest
 
 from extensions.tools.tests.explorer.test_explorer import END, after, look, picture
 from malachi_model.checker.commands.main import run as main
-from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.labels import step_text
-from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.machine.scopes.machine_scopes import BUDGETED, start_of
-from malachi_model.checker.machine.usages import usages
+from malachi_model.checker.machine.settings.usages import usages
+from malachi_model.checker.machine.steps.labels import step_text
+from malachi_model.checker.machine.steps.moves import SETTLING
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.overrides.experimenting import TriedChange
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.extensions.tools.commands.explore import link_to, link_to_model
 from malachi_model.extensions.tools.explorer.screens import LEFT_IT

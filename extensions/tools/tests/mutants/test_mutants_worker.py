@@ -15,8 +15,8 @@ from typing import Any
 import psutil
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import fencecore_scope
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.extensions.tools.commands.mutants import run_to_end
 from malachi_model.extensions.tools.mutants import mutation_run as running

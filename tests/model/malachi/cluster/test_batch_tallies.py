@@ -1,10 +1,10 @@
 """A primary counts the holders of each batch apart."""
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import initial_variables
+from malachi_model.checker.rules.rules import RAFT
 
 
 def test_two_batches_with_the_same_segment_id_and_offset_are_both_answered():

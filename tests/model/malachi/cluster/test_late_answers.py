@@ -7,9 +7,9 @@ interleaves the lists of acts in `together`, here with no further faults (0). A 
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.variants import add_repairs
 

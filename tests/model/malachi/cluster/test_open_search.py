@@ -14,11 +14,8 @@ from itertools import combinations, permutations
 
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS, protocol_bug_of
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, protocol_bug_of
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
@@ -27,7 +24,6 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import model_with
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import (
     is_scripted,
     settings_named,
@@ -36,6 +32,10 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import CLIENT_SCOPES, HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.rules.repairs import with_dependencies
+from malachi_model.checker.rules.rules import RAFT, with_changes
+from malachi_model.checker.scope_files.name_parts import parse_name
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit

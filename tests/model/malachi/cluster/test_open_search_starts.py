@@ -6,12 +6,12 @@ are the guarantees to clients. Violations that known bugs cause are tolerated.
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from testbed.defects.interactions import HARMFUL, replay_keeps_only_the_last_commit_of_a_group
 

@@ -14,16 +14,13 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.check.selected_scopes import scopes_named, with_repairs
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import rules_with, with_dependencies
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import (
     rules_of,
     scope_entries,
@@ -31,6 +28,9 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 )
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.rules.repairs import rules_with, with_dependencies
+from malachi_model.checker.rules.rules import RAFT, with_changes
+from malachi_model.checker.scope_files.name_parts import parse_name
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import commanding, frontend, repairs

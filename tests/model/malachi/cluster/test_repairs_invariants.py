@@ -9,17 +9,17 @@ from typing import NamedTuple
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.rules.repairs import with_dependencies
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.checker.search.chosen_invariants import (
     build_without_invariants,
     invariant_names_of,

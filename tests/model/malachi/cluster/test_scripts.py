@@ -7,8 +7,6 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common import scopes_file
-from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster import settings
 from malachi_model.checker.model.malachi.cluster.settings import Script, ScriptSettings
 from malachi_model.checker.model.malachi.scopes.building import (
@@ -17,6 +15,8 @@ from malachi_model.checker.model.malachi.scopes.building import (
 )
 from malachi_model.checker.model.malachi.scopes.malachi_settings import read_entries
 from malachi_model.checker.model.malachi.scopes.naming import settings_by_name
+from malachi_model.checker.rules.rules import RAFT
+from malachi_model.checker.scope_files import scopes_file
 from malachi_model.checker.support.exits import Exit, error_line
 from malachi_model.checker.support.wording import DataFileError
 

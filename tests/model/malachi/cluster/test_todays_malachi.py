@@ -13,17 +13,17 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.bugs.today import STATUSES
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.bugs.today import STATUSES
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.rules.repairs import with_dependencies
+from malachi_model.checker.rules.rules import RAFT
+from malachi_model.checker.rules.todays_rules import protocol_rules
 from malachi_model.checker.search.explore import search
 from malachi_model.extensions.archive.assumptions.command import PARTS, checklist
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS

@@ -12,11 +12,10 @@ from functools import partial
 
 import pytest
 
+from malachi_model.checker.bugs.protocol_bugs import protocol_bug_of
+from malachi_model.checker.bugs.suspicions import PLACES, SuspectedArea
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
-from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, SuspectedArea
-from malachi_model.checker.model.malachi.calls.rules import NOW
-from malachi_model.checker.model.malachi.calls.rules import Rules as SharedRules
+from malachi_model.checker.findings import remedies as findings_remedies
 from malachi_model.checker.model.malachi.counterexamples.assumptions import assumption_named
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -30,10 +29,11 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.scopes.building import build_model as shared_settings
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.rules.rules import NOW
+from malachi_model.checker.rules.rules import Rules as SharedRules
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.known_bugs import findings_remedies
 from malachi_model.extensions.archive.mechanisms.goals import every_batch_is_acknowledged
 from malachi_model.extensions.archive.scopes.naming import settings_named
 from malachi_model.reference import vnodes

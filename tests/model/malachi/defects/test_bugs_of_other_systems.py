@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.versions.patching import code_patches, patched

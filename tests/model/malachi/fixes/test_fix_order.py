@@ -1,7 +1,7 @@
 """The advised order has each complete fix once, after all that it builds on."""
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.bugs.plan import (
     FIX_ORDER,
     PLAN,
     advised_changes,

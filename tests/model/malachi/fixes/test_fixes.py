@@ -10,15 +10,16 @@ import tomllib
 
 import pytest
 
-from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
-from malachi_model.checker.model.edits.near_edit import Trial
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import (
+from malachi_model.checker.bugs.bugs import BUGS
+from malachi_model.checker.bugs.plan import (
     FIX_ORDER,
     PLAN_RELEASE,
     step_of,
 )
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.invariants.of_harm import INVARIANTS
+from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
+from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.fixes import fix_check
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
@@ -41,7 +42,6 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import (
     harms_of,
 )
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_of
 from malachi_model.checker.model.scopes.fix_trial import FixTrial
 from malachi_model.checker.report.malachi.bugs.bug_overview import facts_of

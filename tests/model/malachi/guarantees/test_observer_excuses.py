@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import record_named
 from malachi_model.checker.model.malachi.guarantees import excuses
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.variants import add_repairs

@@ -13,13 +13,13 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.acts.auditing import LivenessScript
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Surroundings
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper, initial_variables
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.rules.rules import RAFT, with_changes
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import calling, ranges, repairs, store, vnodes

@@ -5,13 +5,8 @@ from itertools import pairwise
 
 import pytest
 
+from malachi_model.checker.calls.freedoms import keep_unlisted_heads
 from malachi_model.checker.model.cases.old_labels import is_same_audit
-from malachi_model.checker.model.malachi.calls.freedoms import keep_unlisted_heads
-from malachi_model.checker.model.malachi.calls.rules import with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import (
-    rules_for_callers,
-    todays_rules_with,
-)
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random import drawing
@@ -20,6 +15,11 @@ from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.mixes import Theme
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.checker.rules.rules import with_changes
+from malachi_model.checker.rules.todays_rules import (
+    rules_for_callers,
+    todays_rules_with,
+)
 from malachi_model.reference import coordinating
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.replies import Failed

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.bugs.protocol_bugs import fixes_of
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of
-from malachi_model.checker.model.malachi.calls.rules import with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.protocols.protocols import REPAIRED, chosen_protocol
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
+from malachi_model.checker.rules.rules import with_changes
+from malachi_model.checker.rules.todays_rules import rules_for_callers
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.releases import NEWEST
 from malachi_model.spec.vocabulary import START, HistoryPage

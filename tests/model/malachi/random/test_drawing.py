@@ -13,13 +13,11 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
-from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.defects.refreshing import serve_unknown_end
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.defects.refreshing import serve_unknown_end
 from malachi_model.checker.model.malachi.random.arguments import is_offered, with_drawn_arguments
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.drawing import Drawer
@@ -27,6 +25,8 @@ from malachi_model.checker.model.malachi.random.mixes import draw_cluster
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, parse_run, settings_named
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.checker.rules.repairs import rules_with
+from malachi_model.checker.rules.rules import with_changes
 from malachi_model.reference import coordinating, rolling
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged

@@ -7,7 +7,6 @@ found nothing to hit.
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.footprints import (
     have_stopped_alike,
@@ -16,6 +15,7 @@ from malachi_model.checker.model.malachi.random.footprints import (
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.reference import producing
 
 RULES = rules_with(frozenset())

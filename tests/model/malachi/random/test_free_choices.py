@@ -2,12 +2,12 @@
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import rules_with
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.free_choices import FreeChoices
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.replaying import Replay
+from malachi_model.checker.rules.repairs import rules_with
 from malachi_model.reference.vnodes import merged
 
 HEALING = ("f1 produces a0", "f1 rolls", "b1 stops", "b2 stops", "f1 heals")

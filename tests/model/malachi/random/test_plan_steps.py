@@ -9,17 +9,18 @@ frontend's *journal* has its recent commands, oldest first.
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.plan import PLAN
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.rules import with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.bugs.plan import PLAN
+from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.in_force import exemptions
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_check import script_named
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
-from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer, exemptions
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.checker.rules.repairs import with_dependencies
+from malachi_model.checker.rules.rules import with_changes
+from malachi_model.checker.rules.todays_rules import todays_rules_with
 from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
 from malachi_model.reference.releases import OLDEST

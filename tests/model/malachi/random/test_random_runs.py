@@ -18,19 +18,15 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.invariants.in_force import REPLACED, invariants_in_force
+from malachi_model.checker.invariants.known_counterexamples import STRICT
+from malachi_model.checker.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import STRICT
-from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.random.rule_invariants import (
-    REPLACED,
-    TracedPlayer,
-    invariants_in_force,
-)
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import (
     model_named,
@@ -39,6 +35,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 )
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.rules.repairs import with_dependencies
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import controlplane
 from malachi_model.reference.repair_table import REPAIRS
@@ -77,7 +74,7 @@ def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
 def test_a_seed_gives_the_same_run_whatever_the_hashes():
     program = (
         "from malachi_model.checker.model.parallel.campaign import *\n"
-        "from malachi_model.checker.model.malachi.calls.repairs import REPAIRS\n"
+        "from malachi_model.checker.rules.repairs import REPAIRS\n"
         "for seed in range(30): print(script_of(ClusterSampler(frozenset(REPAIRS)).play(seed)))"
     )
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.check.campaigns import Campaign
+from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi import cluster
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.shrinking import script_of

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import islice, product
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.errors import error_of
+from malachi_model.checker.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.acts.leading import (
     INVALID_POSITION,
     circle_from,

@@ -8,8 +8,7 @@ sender has restarted.
 from collections.abc import Iterator
 from itertools import product
 
-from malachi_model.checker.model.malachi.calls.errors import error_of
-from malachi_model.checker.model.malachi.calls.rules import Appending
+from malachi_model.checker.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.acts.leading import NOT_PRIMARY, route_to_leader
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
@@ -37,6 +36,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Copied,
     Promised,
 )
+from malachi_model.checker.rules.rules import Appending
 from malachi_model.reference import calling
 from malachi_model.reference.controlplane import ranges_of
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES

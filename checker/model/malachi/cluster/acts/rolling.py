@@ -7,7 +7,6 @@ last records to replicas that lack them, if the rules require it, and then calls
 
 from itertools import combinations
 
-from malachi_model.checker.model.malachi.calls.rules import RangeIds
 from malachi_model.checker.model.malachi.cluster.acts.producing import keep_deadlines, release
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
@@ -23,6 +22,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     segment_name,
 )
 from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.rules.rules import RangeIds
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.reference.keyspace import are_buddies, is_splittable
 from malachi_model.spec.replies import Refusal

@@ -12,13 +12,13 @@ from functools import partial
 from operator import is_
 from typing import Any, NamedTuple
 
+from malachi_model.checker.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.invariants.of_harm import INVARIANTS
+from malachi_model.checker.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.cluster.monitors import monitored_names
 from malachi_model.checker.model.malachi.cluster.search.searching import create_cluster_search
 from malachi_model.checker.model.malachi.cluster.search.space import Move, Space
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Verdict
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw, Verdicts
 from malachi_model.checker.versions.patching import register_cache
 from malachi_model.spec.maps import Map

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.invariants.known_counterexamples import STRICT, Tolerance
 from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of
 from malachi_model.checker.model.malachi.cluster.search.checked_model import (
     JudgedRule,
@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened, Traced
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Parts, Sent, Stepper, Work
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import STRICT, Tolerance
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Guard, Model, Step
 from malachi_model.spec.answers import Answer
 

@@ -5,13 +5,13 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.step_events import event_kinds, events_in
-from malachi_model.checker.model.malachi.invariants.for_search import (
+from malachi_model.checker.calls.step_events import event_kinds, events_in
+from malachi_model.checker.invariants.for_search import (
     ModelView,
     with_search_invariants,
 )
-from malachi_model.checker.model.malachi.invariants.queries import Need, Queries
+from malachi_model.checker.invariants.queries import Need, Queries
+from malachi_model.checker.rules.rules import Rules
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View

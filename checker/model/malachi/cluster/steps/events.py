@@ -7,23 +7,23 @@ a test case.
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.malachi.calls.event_recorder import OK, AnyEvent, OuterEvent
-from malachi_model.checker.model.malachi.calls.events import (
+from malachi_model.checker.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.calls.event_recorder import OK, AnyEvent, OuterEvent
+from malachi_model.checker.calls.events import (
     Callbacks,
     EffectDone,
     Event,
     intercept_calls,
     run_call,
 )
-from malachi_model.checker.model.malachi.calls.rules import Function, Rules, with_changes
+from malachi_model.checker.invariants.run_history import Instant
+from malachi_model.checker.invariants.subjects import commands_in, is_unanswered
 from malachi_model.checker.model.malachi.cluster.acts.coordinating import COORDINATOR
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import ends_are_answered
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied, Copied
-from malachi_model.checker.model.malachi.invariants.run_history import Instant
-from malachi_model.checker.model.malachi.invariants.subjects import commands_in, is_unanswered
+from malachi_model.checker.rules.rules import Function, Rules, with_changes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.store import NO_QUORUM, Latch

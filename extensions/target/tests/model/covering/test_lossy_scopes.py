@@ -24,8 +24,8 @@ from malachi_model import check
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.report import Limits

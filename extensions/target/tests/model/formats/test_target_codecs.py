@@ -9,7 +9,7 @@ from typing import Literal, NewType, Union, get_args, get_origin
 import pytest
 from jsonschema import Draft202012Validator
 
-from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.extensions.target.model.formats import codecs
 from malachi_model.extensions.target.model.formats.codecs import BRIEF, WIRE, Step, alternatives
 from malachi_model.extensions.target.model.formats.envelopes import role_schema

@@ -6,8 +6,8 @@ their sizes out of date.
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
+from malachi_model.checker.scope_files.scope_levels import Size
 from malachi_model.checker.search.explore import search
 
 pytestmark = pytest.mark.slow

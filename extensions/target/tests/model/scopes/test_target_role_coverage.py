@@ -8,9 +8,9 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.target.commands.protocol import TARGET

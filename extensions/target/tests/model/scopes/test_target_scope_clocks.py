@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.explore import search
 from malachi_model.extensions.target.model.scope_model import build_model
 from malachi_model.extensions.target.model.scopes.bounds import Bounds, LineError

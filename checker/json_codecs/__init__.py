@@ -1,0 +1,1 @@
+"""Builds the JSON codecs and schemas of recordings, event logs and messages."""

@@ -1,0 +1,1 @@
+"""The exhaustive search of a budget. `model.py` is its entry."""

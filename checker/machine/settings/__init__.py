@@ -1,0 +1,1 @@
+"""What a budget may say, and what its timers and its connections mean."""

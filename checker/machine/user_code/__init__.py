@@ -1,0 +1,1 @@
+"""Imports a user's Python files, and holds the change that they describe."""

@@ -1,0 +1,1 @@
+"""`Rules`, the object through which everything calls the reference, and what changes it."""

@@ -1,1 +1,0 @@
-"""`explain`, `findings`, and the links from each rule to its code and tests."""
