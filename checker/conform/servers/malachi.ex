@@ -542,7 +542,7 @@ defmodule Scheduler.Driver do
       for {id, segment} <- Enum.sort(listed(setup.topic).segments) do
         copies =
           for node <- setup.nodes,
-              {:ok, copy} <- [Disk.remember({node, id, segment.start_offset}, fn -> read_copy(setup, node, segment) end)],
+              {:ok, copy} <- [Disk.remember({id, segment.start_offset}, node, fn -> read_copy(setup, node, segment) end)],
               into: %{},
               do: {node, copy}
 

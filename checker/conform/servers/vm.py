@@ -18,11 +18,12 @@ SOURCES = sorted((Path(__file__).parent / "scheduler").glob("*.ex"))
 MALACHI_DRIVER = Path(__file__).parent / "malachi.ex"
 DRIVER_BEAM = "Elixir.Scheduler.Driver.beam"
 VM_FLAGS = (
-    "+S 1 +SDcpu 1 +SDio 1 +sbwt none +sbwtdcpu none +sbwtdio none +IOs false +Mut false -noinput"
+    "+S 1 +SDcpu 1 +SDio 1 +sbwt none +sbwtdcpu none +sbwtdio none +IOs false +Mut false"
+    " +hms 2000 -noinput"
 )
 """Only one process runs at a time anyway, and an idle scheduler must not spin. It waits for each
 file operation, and wakes up faster if it does not poll for input meanwhile. With shared allocators,
-no third thread has to wake up to free memory."""
+no third thread has to wake up to free memory. Most processes end before they fill such a heap."""
 IGNORED_VARIABLES = ("ERL_LIBS", "ERL_FLAGS", "ERL_AFLAGS", "ERL_ZFLAGS", "ELIXIR_ERL_OPTIONS")
 """These could put the tested modules on the code path, or give the VM a name and so a port."""
 RAM_DISK = Path("/dev/shm")  # noqa: S108 - it only gets a folder with a random name
@@ -72,6 +73,9 @@ class Vm(ExitStack):
             stack.callback(process.kill)
             if self._core is not None:
                 os.sched_setaffinity(process.pid, {self._core})
+            if hasattr(os, "SCHED_BATCH"):
+                # Or else a thread that is woken pushes aside the one whose lock it needs.
+                os.sched_setscheduler(process.pid, os.SCHED_BATCH, os.sched_param(0))
             self.pid, self.kill = process.pid, process.kill
             self.push(stack.pop_all())
         return self

@@ -7,7 +7,7 @@ defmodule Scheduler.Disk do
   else, such as a rename, is durable at once.
 
   Each file operation costs the VM two switches of threads, and most ask what they have asked before.
-  So an answer is remembered until any file changes. A traced run remembers nothing, and has
+  So an answer is remembered until a file of that node changes. A traced run remembers nothing, and has
   to end as the first run did.
   """
 
@@ -26,18 +26,18 @@ defmodule Scheduler.Disk do
   end
 
   defp perform(name, arguments) when name in @questions do
-    remember({name, arguments}, fn -> apply(:file, name, arguments) end)
+    remember({name, arguments}, Inside.here(), fn -> apply(:file, name, arguments) end)
   end
 
   defp perform(name, arguments) do
     result = apply(:file, name, arguments)
-    if not match?({:error, _}, result), do: note_change()
+    if not match?({:error, _}, result), do: note_change(Inside.here())
     result
   end
 
-  @doc "Calls a function that only reads files, unless the answer to `question` is known."
-  def remember(question, read) do
-    key = {:answer, version(0), question}
+  @doc "Calls a function that only reads a node's files, unless the answer to `question` is known."
+  def remember(question, node, read) do
+    key = {:answer, node, version(node, 0), question}
 
     case :ets.lookup(World, key) do
       [{_, answer}] -> answer
@@ -45,8 +45,8 @@ defmodule Scheduler.Disk do
     end
   end
 
-  def note_change, do: version(1)
-  defp version(step), do: :ets.update_counter(World, :version, step, {nil, 0})
+  def note_change(node), do: version(node, 1)
+  defp version(node, step), do: :ets.update_counter(World, {:version, node}, step, {nil, 0})
 
   def open(path, modes) do
     if Enum.any?(modes, &(&1 in [:append, :exclusive, :write])) do
@@ -101,7 +101,7 @@ defmodule Scheduler.Disk do
 
   @doc "Takes back what a node has written and not flushed."
   def lose_power(node) do
-    note_change()
+    note_change(node)
 
     for [name, content] <- :ets.match(World, {{:unflushed, node, :"$1"}, :"$2"}) do
       :ets.delete(World, {:unflushed, node, name})
@@ -111,8 +111,6 @@ defmodule Scheduler.Disk do
 
   @doc "Flips the bits of one byte, in the last place where a file below `directory` has `text`, and no digit after it."
   def damage(directory, text) do
-    note_change()
-
     for path <- files_below(directory),
         content = File.read!(path),
         [{at, _}] <- Enum.take(Regex.scan(~r/#{text}(?![0-9])/, content, return: :index), -1) do

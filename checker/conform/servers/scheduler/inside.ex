@@ -4,6 +4,7 @@ defmodule Scheduler.Inside do
   alias Scheduler.{Clock, World}
 
   @tag :"$scheduler"
+  @told :"$scheduler_told"
 
   @doc "The tag of the world's answers, and the key of a process's node in its dictionary."
   def tag, do: @tag
@@ -13,7 +14,7 @@ defmodule Scheduler.Inside do
 
   @doc "Hands control to the world, until that answers."
   def request(request) do
-    send(World, {:request, self(), request})
+    send(World, {:request, self(), :erlang.erase(@told), request})
 
     receive do
       {@tag, {:raise, reason}} -> :erlang.error(reason)
@@ -21,8 +22,30 @@ defmodule Scheduler.Inside do
     end
   end
 
+  @doc """
+  Makes a request that needs no answer. It travels with the next one, which saves two switches.
+  No other process runs meanwhile, so only a look into a mailbox could tell the difference.
+  """
+  def tell(request) do
+    :erlang.put(@told, [request | Process.get(@told, [])])
+    :ok
+  end
+
+  @doc "Whether the world has yet to hear of something that this process has done."
+  def told?, do: :erlang.get(@told) != :undefined
+
+  @doc "Lets all that this process has told take effect."
+  def settle, do: told?() and request(:nothing)
+
+  @doc "Runs the whole life of a process."
+  def live(fun) do
+    fun.()
+  after
+    told?() and send(World, {:last_words, self(), :erlang.get(@told)})
+  end
+
   @doc "Adds an event to the world's next answer to Python. `event.kind` says what it is."
-  def report(event), do: request({:report, event})
+  def report(event), do: tell({:report, event})
 
   @doc "Whether the run is being traced, so that expensive details are wanted."
   def traced?, do: :ets.member(World, :traced)
@@ -53,11 +76,10 @@ defmodule Scheduler.Inside do
   defp wait(matches, deadline) do
     {:messages, messages} = :erlang.process_info(self(), :messages)
 
-    if :lists.any(matches, messages) or Clock.now() >= deadline do
-      :ok
-    else
-      request({:block, deadline})
-      wait(matches, deadline)
+    cond do
+      :lists.any(matches, messages) -> :ok
+      Clock.now() >= deadline -> settle()
+      true -> request({:block, deadline}) && wait(matches, deadline)
     end
   end
 

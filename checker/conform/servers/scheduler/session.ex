@@ -123,12 +123,13 @@ defmodule Scheduler.Session do
 
   defp execute(["wipe", node], world, setup) do
     File.rm_rf!(Path.join(setup.root, node))
-    Disk.note_change()
+    Disk.note_change(@nodes[node])
     world
   end
 
   defp execute(["damage", node, text], world, setup) do
     Disk.damage(Path.join(setup.root, node), text)
+    Disk.note_change(@nodes[node])
     world
   end
 
@@ -217,14 +218,20 @@ defmodule Scheduler.Session do
   defp json(nil), do: "null"
   defp json(value) when is_boolean(value) or is_integer(value), do: to_string(value)
   defp json(atom) when is_atom(atom), do: json(Atom.to_string(atom))
-  defp json(text) when is_binary(text), do: [?", for(<<byte <- text>>, do: escape(byte)), ?"]
+  defp json(text) when is_binary(text), do: [?", if(plain?(text), do: text, else: escaped(text)), ?"]
   defp json(list) when is_list(list), do: [?[, Enum.map_intersperse(list, ?,, &json/1), ?]]
 
   defp json(map) when is_map(map) do
-    field = fn {key, value} -> [json(to_string(key)), ?:, json(value)] end
+    field = fn {key, value} -> [json(if is_integer(key), do: Integer.to_string(key), else: key), ?:, json(value)] end
     [?{, Enum.map_intersperse(map, ?,, field), ?}]
   end
 
-  defp escape(byte) when byte < 32 or byte in [?", ?\\], do: ["\\u00", Base.encode16(<<byte>>)]
+  defguardp is_special(byte) when byte < 32 or byte in [?", ?\\]
+
+  defp plain?(<<byte, rest::binary>>), do: not is_special(byte) and plain?(rest)
+  defp plain?(<<>>), do: true
+
+  defp escaped(text), do: for(<<byte <- text>>, do: escape(byte))
+  defp escape(byte) when is_special(byte), do: ["\\u00", Base.encode16(<<byte>>)]
   defp escape(byte), do: byte
 end

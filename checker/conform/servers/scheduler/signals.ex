@@ -20,10 +20,9 @@ defmodule Scheduler.Signals do
     end
   end
 
-  def serve(world, pid, {:monitor, item, options}) do
+  def serve(world, pid, {:monitor, reference, item, options}) do
     here = world.homes[pid]
     there = home_of(world, item, here)
-    reference = make_ref()
 
     monitor = %{
       owner: pid,

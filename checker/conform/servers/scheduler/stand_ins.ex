@@ -16,7 +16,7 @@ defmodule Scheduler.StandIn.Erlang do
       spawn_monitor: 3
     ]
 
-  import Scheduler.Inside, only: [request: 1]
+  import Scheduler.Inside, only: [request: 1, tell: 1]
   alias Scheduler.{Calls, Clock, Inside, Loader}
 
   @epoch_ms 1_800_000_000_000
@@ -60,11 +60,13 @@ defmodule Scheduler.StandIn.Erlang do
   def halt(_status \\ 0, _options \\ []), do: request(:halt)
 
   def send(to, message) do
-    request({:send, to, message})
+    send(to, message, [])
     message
   end
 
-  def send(to, message, _options), do: request({:send, to, message})
+  # Only a local name can make a send fail.
+  def send(name, message, _options) when is_atom(name), do: request({:send, name, message})
+  def send(to, message, _options), do: tell({:send, to, message})
 
   def spawn(fun), do: spawn_opt(fun, [])
   def spawn(module, name, arguments), do: spawn_opt(module, name, arguments, [])
@@ -79,7 +81,7 @@ defmodule Scheduler.StandIn.Erlang do
 
   def spawn_opt(fun, options) do
     pid = request({:spawn, Inside.here(), fun})
-    if :link in options, do: link(pid)
+    if :link in options, do: tell({:link, pid})
 
     case :proplists.get_value(:monitor, options) do
       :undefined -> pid
@@ -93,11 +95,17 @@ defmodule Scheduler.StandIn.Erlang do
   def exit(pid, reason), do: request({:exit, pid, reason})
 
   def monitor(kind, target, options \\ [])
-  def monitor(:process, target, options), do: request({:monitor, target, options})
+
+  def monitor(:process, target, options) do
+    tap(make_ref(), &tell({:monitor, &1, target, options}))
+  end
+
   def monitor(kind, target, _options), do: Inside.escape(:erlang, :monitor, [kind, target])
 
   def demonitor(reference, options \\ []) do
-    found? = request({:demonitor, reference})
+    # What the process has told may bring the very message that it wants to flush.
+    found? = if :info in options or Inside.told?(), do: request({:demonitor, reference})
+    if found? == nil, do: tell({:demonitor, reference})
 
     if :flush in options do
       receive do
@@ -107,7 +115,7 @@ defmodule Scheduler.StandIn.Erlang do
       end
     end
 
-    found? or :info not in options
+    :info not in options or found?
   end
 
   def unquote(:alias)(options \\ []) do
@@ -128,7 +136,10 @@ defmodule Scheduler.StandIn.Erlang do
     end
   end
 
-  def process_info(pid, item), do: :erlang.process_info(pid, item)
+  def process_info(pid, item) do
+    Inside.settle()
+    :erlang.process_info(pid, item)
+  end
 
   def hibernate, do: Inside.await(fn _ -> true end, :infinity)
 
@@ -139,12 +150,11 @@ defmodule Scheduler.StandIn.Erlang do
   end
 
   def send_after(time, to, message, options \\ []) do
-    request({:timer, due(time, options), make_ref(), to, message})
+    tap(make_ref(), &tell({:timer, due(time, options), &1, to, message}))
   end
 
   def start_timer(time, to, message, options \\ []) do
-    reference = make_ref()
-    request({:timer, due(time, options), reference, to, {:timeout, reference, message}})
+    tap(make_ref(), &tell({:timer, due(time, options), &1, to, {:timeout, &1, message}}))
   end
 
   defp due(time, options), do: if(options[:abs], do: time, else: Clock.now() + time)
@@ -152,12 +162,12 @@ defmodule Scheduler.StandIn.Erlang do
   def read_timer(reference), do: request({:read_timer, reference})
 
   def cancel_timer(reference, options \\ []) do
-    left = request({:cancel_timer, reference})
+    cancel = {:cancel_timer, reference}
 
     cond do
-      options[:info] == false -> :ok
-      options[:async] -> request({:send, self(), {:cancel_timer, reference, left}})
-      true -> left
+      options[:info] == false -> tell(cancel)
+      options[:async] -> tell({:send, self(), {:cancel_timer, reference, request(cancel)}})
+      true -> request(cancel)
     end
   end
 

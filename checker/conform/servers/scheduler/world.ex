@@ -21,6 +21,8 @@ defmodule Scheduler.World do
             monitors_made: 0,
             ready: :queue.new(),
             blocked: MapSet.new(),
+            # The running process, unless it has got a message since it made its request
+            without_mail: nil,
             # Nodes and pids that may not run, and those of their processes that want to
             frozen: MapSet.new(),
             parked: [],
@@ -172,7 +174,8 @@ defmodule Scheduler.World do
 
   defp listen(world, pid, glances) do
     receive do
-      {:request, ^pid, request} -> serve(world, pid, request)
+      {:request, ^pid, told, request} -> %{world | without_mail: pid} |> hear(pid, told) |> serve(pid, request)
+      {:last_words, ^pid, told} -> world |> hear(pid, told) |> listen(pid, glances)
       {:DOWN, _, :process, ^pid, reason} -> Signals.exited(world, pid, reason)
     after
       @glance_ms ->
@@ -195,6 +198,18 @@ defmodule Scheduler.World do
     end
   end
 
+  defp hear(world, _pid, told) when told in [:undefined, []], do: world
+
+  defp hear(world, pid, [{:report, event} | earlier]) do
+    world |> hear(pid, earlier) |> record(world.homes[pid], event)
+  end
+
+  defp hear(world, pid, [request | earlier]) do
+    world |> hear(pid, earlier) |> Signals.serve(pid, request) |> elem(1)
+  end
+
+  defp serve(world, pid, :nothing), do: answer(world, pid, :ok)
+  defp serve(%{without_mail: nil} = world, pid, {:block, _}), do: answer(world, pid, :ok)
   defp serve(world, pid, {:block, :infinity}), do: %{world | blocked: MapSet.put(world.blocked, pid)}
 
   defp serve(world, pid, {:block, deadline}) do
@@ -205,10 +220,6 @@ defmodule Scheduler.World do
   defp serve(world, pid, :halt) do
     node = world.homes[pid]
     world |> record(node, %{kind: :halted}) |> crash(node)
-  end
-
-  defp serve(world, pid, {:report, event}) do
-    world |> record(world.homes[pid], event) |> answer(pid, :ok)
   end
 
   defp serve(world, pid, {:spawn, node, fun}) do
@@ -245,7 +256,7 @@ defmodule Scheduler.World do
         :rand.seed(:exsss, seed)
 
         receive do
-          {^tag, _} -> fun.()
+          {^tag, _} -> Inside.live(fun)
         end
       end)
 
@@ -273,6 +284,8 @@ defmodule Scheduler.World do
         timers: Clock.cancel(world.timers, pid)
     }
   end
+
+  def wake(%{without_mail: pid} = world, pid), do: wake(%{world | without_mail: nil}, pid)
 
   def wake(world, pid) do
     if MapSet.member?(world.blocked, pid) do
