@@ -32,7 +32,7 @@ from malachi_model.checker.versions import recorded_rules
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.target.prove.last_proof import LastProof
 from malachi_model.extensions.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
-from malachi_model.extensions.tools.pages import api_page, manual
+from malachi_model.extensions.tools.pages import api_page
 from malachi_model.extensions.tools.traceability.necessity import UNCOUNTED, read_entries
 from tests.support.pages import files as pages_of_results
 
@@ -212,7 +212,6 @@ def main(limit: int | None = None) -> str | None:
         return f"nothing is recorded: {error}"
     print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
     renumber_survivors()
-    write_file(ROOT / "docs/reference/commands.md", manual.page())
     write_file(ROOT / "docs/reference/python.md", api_page.page())
     for path, text in derived_files().items():
         write_file(path, text)

@@ -23,7 +23,6 @@ import click
 import pytest
 
 from malachi_model.checker.commands.main import cli
-from malachi_model.extensions.tools.pages import manual
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -361,11 +360,3 @@ def test_the_index_lists_every_page() -> None:
     listed = {(DOCS / each).resolve() for each in LINK.findall(index.read_text("utf-8"))}
 
     assert {*PAGES, *(ROOT / "spec").rglob("*.md")} - listed == {index}
-
-
-def test_the_page_of_commands_is_made_from_the_program() -> None:
-    written = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
-
-    assert written == manual.page(), (
-        "python -m malachi_model.extensions.tools.pages.manual > docs/reference/commands.md"
-    )
