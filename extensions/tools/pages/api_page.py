@@ -35,6 +35,13 @@ RETURNED = {
     "Verdict": "extensions.target.library.cluster",
     "Placement": "spec.vocabulary",
     "Page": "spec.vocabulary",
+    "HistoryPage": "spec.vocabulary",
+    "Cursor": "spec.vocabulary",
+    "RangeId": "spec.vocabulary",
+    "Appended": "spec.replies",
+    "Records": "spec.replies",
+    "Sealed": "spec.replies",
+    "View": "reference.vnodes",
     "LastPage": "reference.target.messages",
     "Successor": "reference.target.messages",
     "Part": "reference.target.messages",
@@ -61,6 +68,8 @@ BASES = {"TopicRequests": "extensions.target.library.topic_requests"}
 """The base classes that have a section, to which the classes that inherit from them link."""
 OPENED = frozenset({"Broker", "Client", "ClusterMachine", "RequestError"})
 """The classes whose constructor a program does not call."""
+DOCUMENTED_ELSEWHERE = frozenset({"Broker"})
+"""The classes whose methods are Malachi's own functions, so that the page gives only signatures."""
 FOR_PROGRAMS = {
     "ClusterMachine": ("make_cluster", "cluster"),
     "Roles": (),
@@ -188,7 +197,7 @@ def _members(node: ast.ClassDef) -> Iterator[str]:
             shown, text = _attribute(member), _prose(said).replace("\n\n", " ")
         else:
             shown = _signature(member, node.name if member.name == "__init__" else member.name)
-            text = _prose(said).partition("\n")[0]
+            text = "" if node.name in DOCUMENTED_ELSEWHERE else _prose(said).partition("\n")[0]
         yield f"- `{shown}`: {text}" if text else f"- `{shown}`"
 
 
