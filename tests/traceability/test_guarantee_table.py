@@ -145,7 +145,7 @@ def test_the_rows_are_complete_and_name_only_what_exists():
         assert {*names} <= OF_TARGET.keys()
 
 
-def test_a_positive_cell_leads_to_what_was_checked():
+def test_the_page_has_each_verdict_of_a_guarantee_and_links_to_a_theorem():
     page = (ROOT / "docs/reference/guarantees.md").read_text("utf-8")
 
     for row in GUARANTEES:
@@ -154,8 +154,7 @@ def test_a_positive_cell_leads_to_what_was_checked():
         for cell, text in zip(cells.values(), shown, strict=True):
             if cell.verdict == "proved" and row in ROWS["theorem"]["rows"]:
                 assert "[the theorem]" in text
-            elif cell.verdict in POSITIVE:
-                assert f": {len(cell.invariants)} invariant" in text
+            assert text.startswith(cell.text(most_bugs=1))
 
 
 def test_explain_names_the_invariants_of_each_positive_cell():

@@ -12,7 +12,6 @@ from tests.support.pages.machine_table import PAGE, ROWS, cell_text, coverage, s
 from tests.support.pages.machine_verdicts import (
     LISTED,
     SCOPE_NAMES,
-    budgets,
     searched,
     verdict_on,
 )
@@ -33,10 +32,6 @@ SAMPLED = "consumer_catches_up"
 def test_the_table_and_its_commands_are_up_to_date():
     for name, text in SEARCHED_FILES.items():
         assert (ROOT / name).read_text("utf-8") == text(), ADVICE
-
-
-def test_the_page_lists_each_budget():
-    assert re.findall(r"(?m)^- `(.+)`$", TEXT) == budgets(), ADVICE
 
 
 def test_the_page_claims_the_faults_and_replicas_that_its_budgets_have(monkeypatch):

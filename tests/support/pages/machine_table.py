@@ -102,5 +102,4 @@ def page():
         coverage=coverage(),
         table=table(),
         sections="\n\n".join(map(section_of, INVARIANTS)),
-        budgets="\n".join(f"- `{budget}`" for budget in budgets()),
     )
