@@ -45,7 +45,8 @@ defmodule Scheduler.Disk do
     end
   end
 
-  def note_change(node), do: version(node, 1)
+  # An audit runs on `cp`, and reads the files of all nodes.
+  def note_change(node), do: Enum.each([node, :cp], &version(&1, 1))
   defp version(node, step), do: :ets.update_counter(World, {:version, node}, step, {nil, 0})
 
   def open(path, modes) do
