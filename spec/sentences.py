@@ -17,11 +17,9 @@ SENTENCES = {
         "after a fence fails, the roll stays pending and the frontend stops waiting for a reply"
     ),
     "a_fenced_follower_closes_its_head": "an active segment with a fenced follower gets sealed",
-    "a_full_head_owes_a_roll": "a full active segment has a pending roll",
     "a_known_end_survives_a_mute_primary": (
         "a frontend keeps the end that it knows when the primary is unresponsive"
     ),
-    "a_latch_names_the_end_of_its_log": "a fenced copy ends at the offset at which it was fenced",
     "a_range_has_at_most_one_head": "a range has at most one active segment",
     "a_range_keeps_its_edge": "a range remembers its sealed end",
     "a_range_stays_writable_while_it_owes_a_roll": "a range stays writable while a roll is pending",
@@ -48,9 +46,6 @@ SENTENCES = {
         "an acknowledged record is on the first replica of its segment"
     ),
     "an_ancestor_ends_at_its_listed_edge": "an ancestor ends at its listed sealed end",
-    "an_answered_fence_tells_the_latch_of_its_primary": (
-        "the reply to a fence gives the offset at which the primary was fenced"
-    ),
     "an_owed_roll_is_due_again_past_its_window": (
         "the fence of a pending roll is sent again once its retry window has passed"
     ),

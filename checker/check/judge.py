@@ -66,14 +66,13 @@ def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
     protocols = _protocols_of(results)
     causes = {cause for _, cause in summary.known_violations(results.reports, results.expected)}
     causes.update(*(sampled.tally.bugs for sampled in results.plan.campaigns.results))
-    has_known_bugs = bool(causes) or _may_hide_known_bugs(results)
     is_pass = all(map(allows_a_pass, items))
     if is_pass:
         limits = list(_limits_of_a_pass(results, protocols))
         if results.request.is_named and any(scope.machine for scope in results.plan.scopes):
             budgets = (it.machine.budget for it in results.plan.scopes if it.machine)
             limits.append(limit_of_liveness(budgets, results.request.without))
-        next_step = _further_reading(results, has_known_bugs=has_known_bugs)
+        next_step = _further_reading(results, has_known_bugs=bool(causes))
         if results.plan.experiment is not None:
             limits.insert(0, ONLY_THE_MACHINE)
             next_step = results.plan.experiment.stronger_check()
@@ -85,20 +84,10 @@ def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
         limits[:0] = protocol.own_design_limits()
     if results.request.shard is not None:
         limits.insert(0, f"{results.request.shard.partial_warning().capitalize()}.")
-    claim = summary.pass_claim(has_known_bugs=has_known_bugs, causes=causes)
+    claim = summary.pass_claim(has_known_bugs=bool(causes), causes=causes)
     title = _title(protocols, results.plan.left_out.protocols)
     checklist = Checklist(title, claim, items, " ".join(limits), next_step)
     return with_overruled(checklist, results.evidence)
-
-
-def _may_hide_known_bugs(results: Results) -> bool:
-    """Return whether a symbolic search tolerates known bugs. It does not say which occur."""
-    older = [scope for scope in results.plan.scopes if not scope.machine]
-    if not (older and results.request.is_symbolic):
-        return False
-    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
-
-    return any(tolerated_counterexamples(scope.name) for scope in older)
 
 
 def json_verdict(conclusion: Conclusion, *, has_error: bool = False) -> str:

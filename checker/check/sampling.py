@@ -51,7 +51,7 @@ def needs_small_models(request: Request) -> bool:
     """
     if not SMALL_MODELS.places():
         return False
-    if request.is_recording or request.is_symbolic or request.level is Level.EXHAUSTIVE:
+    if request.is_recording or request.level is Level.EXHAUSTIVE:
         return True
     return not MALACHI_INVARIANTS.are_recorded()
 

@@ -13,7 +13,6 @@ from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.parallel.parallel_searches import Job as SearchJob
 from malachi_model.checker.model.parallel.parallel_searches import Searches, load_machine_code
-from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.report.searches.search_verdicts import with_milder_verdict
 from malachi_model.checker.scope_files.scope_levels import Size
@@ -173,12 +172,12 @@ class Searcher:
         )
 
     def search_symbolically(self, scope: Scope) -> Search:
-        """Search a scope for all batch sizes and offsets."""
+        """Search a budget for all batch sizes and offsets."""
         from malachi_model.checker.check import symbolic  # noqa: PLC0415 - slow to import
 
         self.cache.stop_tracing()  # or else the traced rules would be taken for edited ones
-        how = symbolic.search_budget if scope.machine else OPTIONS.part("check --data symbolic")
-        return Search(*how(scope, self.request, self._limits(scope), self.resources))
+        limits = self._limits(scope)
+        return Search(*symbolic.search_budget(scope, self.request, limits, self.resources))
 
     def past_known_bugs(
         self, first: Search, cause_of: Callable[[Scope, Model, Trace], Cause] | None = None

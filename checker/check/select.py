@@ -191,6 +191,8 @@ def _with_users_code(plan: Plan, questions: Questions | None) -> Plan:
 def _with_symbolic_scopes(plan: Plan) -> Plan:
     """Leave out the scopes that have no symbolic form. Raises CommandError for a named one."""
     request = plan.request
+    if not request.is_named:
+        raise CommandError(f"{SYMBOLIC} needs the name of a budget, such as machine:produce=1")
     refused = {it.name: why for it in plan.scopes if (why := _why_not_symbolic(request, it))}
     for name, why in refused.items():
         if request.names and (name in request.names or MACHINE not in request.names):
@@ -205,11 +207,7 @@ def _with_symbolic_scopes(plan: Plan) -> Plan:
 
 def _why_not_symbolic(request: Request, scope: Scope) -> str | None:
     if not scope.machine:
-        from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-
-        return why_not_symbolic(scope)
-    if not request.is_named:
-        return "a budget is searched only if you name it"
+        return "it is no budget of the machine"
     has_liveness = scope.build_with({}).progress and not request.conditions
     return "a symbolic search checks no liveness" if has_liveness else None
 

@@ -48,13 +48,11 @@ Plain = dict[str, object]
 
 @dataclass(frozen=True, slots=True)
 class ProofSetup:
-    """The settings of a proof: its invariants, its segment bound and its time limit."""
+    """The settings of a proof: its repairs, its bounds and its time limit."""
 
     segments: int = 3
     timeout: float = 300.0
     """The limit in seconds, both on CPU time per obligation and on wall time per query."""
-    without: frozenset[str] = frozenset()
-    """The invariants to leave out: the proof neither assumes nor proves them."""
     scripts: str | None = None
     """The folder to which solver queries are written; None to write none."""
     repairs: tuple[str, ...] | None = None
@@ -82,17 +80,13 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules) -> Plain:
     return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
 
 
-Runner = Callable[[str, ProofSetup, Rules], Plain]
-"""Does for some inductive proof what `run_obligation` does."""
 Prover = Callable[[ProofSetup, str | None], Callable[[str], Plain]]
 """Takes the settings and a seeded defect, and returns what proves an obligation by its name."""
 
 
-def cached_prover(
-    asked: ProofSetup, defect: str | None, run: Runner = run_obligation
-) -> Callable[[str], Plain]:
+def cached_prover(asked: ProofSetup, defect: str | None) -> Callable[[str], Plain]:
     """Be the `Prover` of Malachi's protocol. `UNCACHED` in a result says why it is not kept."""
-    proofs = Proofs(asked, asked.rules(defect), run)
+    proofs = Proofs(asked, asked.rules(defect))
 
     def prove(name: str) -> Plain:
         result, reason = proofs.prove_and_cache(name)
@@ -165,15 +159,15 @@ def rule_error_json(rule: RuleError, step: str) -> list[Any]:
 class Proofs:
     """The cache of obligation results for given proof settings and rules."""
 
-    def __init__(self, asked: ProofSetup, rules: Rules, run: Runner = run_obligation) -> None:
-        self._asked, self._rules, self._runner = asked, rules, run
+    def __init__(self, asked: ProofSetup, rules: Rules) -> None:
+        self._asked, self._rules = asked, rules
         self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
-            about = asked.segments, asked.without, asked.repairs, asked.replicas
+            about = asked.segments, asked.repairs, asked.replicas
             edits = repr(edited_probes())
-            root = (run, rules, *about, edits)
-            self._verdicts = VerdictCache(root, runner=run.__module__, hash_seed=HASH_SEED)
+            root = (run_obligation, rules, *about, edits)
+            self._verdicts = VerdictCache(root, runner=__name__, hash_seed=HASH_SEED)
         except UnknownValueError as error:
             self._reason = str(error)
 
@@ -185,7 +179,7 @@ class Proofs:
         # Also report which edited branches the paths have taken, since nothing is proved of the
         # others.
         with probing_edits() as taken:
-            result = self._runner(name, self._asked, self._rules)
+            result = run_obligation(name, self._asked, self._rules)
         return {**result, EXERCISED: sorted(taken)} if taken else result
 
     def prove_and_cache(self, name: str) -> tuple[Plain, str | None]:

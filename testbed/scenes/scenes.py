@@ -14,8 +14,8 @@ from inspect import signature
 from malachi_model.checker.calls.calls import CALLS, EFFECTS
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.prove.engine.stand_ins import AnyRun, run_of
 from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC, segment_of
-from malachi_model.extensions.archive.prove.start_states import any_run
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends
 from malachi_model.reference.calling import Healing, whole_copies
@@ -86,6 +86,13 @@ class Scene:
 
 
 # Numbers, and what the control plane lists.
+
+
+def any_run(draw: Draw, name: str) -> AnyRun:
+    """Return one value for any number of records, of any byte size."""
+    count = draw.integer(f"{name}.count", 1)
+    size = producing.RECORD_OVERHEAD * count + draw.integer(f"{name}.content", 0)
+    return run_of(count, size, producing.RECORD_OVERHEAD)
 
 
 def offset(draw: Draw, name: str) -> Offset:

@@ -7,7 +7,6 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, SCOPES, TARGET_SCOPES, scope_named
-from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from tests.support.outputs.schemas import validator
 
 
@@ -39,14 +38,11 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
 
     validator("scopes").validate(report)
     marks = {scope.name: line[:2] for scope, line in zip(SCOPES, lines, strict=False)}
-    assert (marks["roll-raft"], marks["roll:faults=2"], marks["merge-raft"]) == ("*d", "+d", "* ")
+    assert (marks["roll-raft"], marks["roll:faults=2"], marks["merge-raft"]) == ("* ", "+ ", "* ")
     assert marks["fencecore-2-1-1"] == " s"
     found = {scope["name"]: scope for scope in report["scopes"]}
     assert found["fencecore-2-1-1"]["symmetries"] == ["f0 and f1 change places"]
-    assert [each.name for each in SCOPES if why_not_symbolic(each) is None] == [
-        name for name, scope in found.items() if scope["symbolic"] and "machine" not in name
-    ]
-    assert found["machine-heal"]["symbolic"]
+    assert (found["machine-heal"]["symbolic"], found["roll-raft"]["symbolic"]) == (True, False)
 
 
 def test_each_scope_is_listed_under_the_one_protocol_that_it_searches(capsys):

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from malachi_model.extensions.archive.prove.obligations import invariant_names
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.explain import meanings as explain_command
@@ -41,7 +42,6 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.exits import Exit
-from malachi_model.extensions.archive.prove.obligations import invariant_names
 from tests.support.outputs.diagram_grammar import faults_of
 from tests.support.outputs.schemas import validator
 from tests.support.searches.toy_models import diners
@@ -204,7 +204,6 @@ def test_every_name_can_be_explained_and_its_invariant_is_known() -> None:
     ("name", "file"),
     [
         ("a_page_stands_in_order", "spec/laws/reading.py:"),
-        ("a_latch_names_the_end_of_its_log", "spec/laws/supporting.py:"),
     ],
 )
 def test_an_invariant_that_the_prover_alone_judges_is_explained_too(

@@ -12,7 +12,6 @@ from malachi_model.checker.commands.main import cli
 from malachi_model.checker.support.exits import Exit
 from testbed.releases import DATA, unpack
 from tests.commands.test_every_command import (
-    INVARIANT,
     KNOWN,
     PLACES,
     RUNS,
@@ -30,7 +29,6 @@ EXTRAS = [each for each in PROJECT["optional-dependencies"] if each != "dev"]
 
 WORKING = RUNS | {
     "conform live": (["conform live --demo --seconds 1 --rate 30"], "PASS: no record was lost"),
-    "prove": ([f"prove {INVARIANT} --segments 1 --jobs 1 --format json"], '"proved"'),
 }
 REFUSED = {
     "site": ("site pages", "malachi-model[site]"),

@@ -112,7 +112,6 @@ def test_the_library_exports_the_names_of_the_core_and_says_what_the_rest_needs(
         "defects D02",
         "findings F1",
         "assumptions",
-        "prove --mode authoritative",
         "serve",
         "explore",
         "graph roll",

@@ -32,14 +32,6 @@ EQUIVALENT: dict[tuple[str, str], str] = {
         "or not isinstance(reply, Refusal)",
     ): "the refusal that is asked for next is one: only mypy needs to be told",
     (
-        "a_plan_tallies_what_it_sends",
-        "and before.head is not None",
-    ): "it stands twice, and where it follows from `is_kept` only mypy needs to be told",
-    (
-        "a_view_is_a_listing_of_its_time",
-        "and a_range_has_at_most_one_head(view)",
-    ): "a head that is followed by a segment has no edge for that one to begin at",
-    (
         "the_journal_takes_what_changed_the_view",
         "or after.journal is None",
     ): "no journal is neither the one that was held nor one that has grown",

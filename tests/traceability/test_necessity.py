@@ -69,7 +69,7 @@ def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
     )
     assert Counter(exempt.values()) == {
         TEMPTING: 18,
-        PROVED: 37,
+        PROVED: 18,
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }

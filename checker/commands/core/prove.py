@@ -15,14 +15,11 @@ from malachi_model.checker.prove.reports.arguments import (
     exact_defect_name,
     prepare_smtlib_folder,
     repairs_without,
-    selects_contracts,
 )
 from malachi_model.checker.prove.reports.inductive import report_durability, write_ci_files
 from malachi_model.checker.prove.reports.listing import list_invariants
 from malachi_model.checker.prove.reports.obligation_runs import prove_all
-from malachi_model.checker.prove.reports.outcome import MOST_STATES
 from malachi_model.checker.registry import OPTIONS
-from malachi_model.checker.scope_files.name_parts import MODES
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import cores
@@ -44,8 +41,7 @@ MOST_REPLICAS = 5
     "--segments",
     default=3,
     most=MOST_SEGMENTS,
-    said="The maximum number of segments per range in an inductive proof. Without another option,"
-    " it selects the one in the mode `authoritative`.",
+    said="The maximum number of segments per range in an inductive proof.",
 )
 @options.int_option(
     "--replicas",
@@ -59,13 +55,12 @@ MOST_REPLICAS = 5
     "--contracts",
     "wants_contracts",
     is_flag=True,
-    help="Prove the contracts of the calls, even with --repaired, --without or --defect.",
+    help="Prove the contracts of the calls, even with --repaired.",
 )
 @click.option(
     "--mode",
-    type=click.Choice(MODES),
-    help="With `raft`, try the proof of the repaired protocol on the documented protocol, where it"
-    " fails. With `authoritative`, prove the invariants of a simpler mode.",
+    type=click.Choice(["raft"]),
+    help="Try the proof of the repaired protocol on the documented protocol, where it fails.",
 )
 @click.option(
     "-v",
@@ -136,14 +131,8 @@ MOST_REPLICAS = 5
 @click.option(
     "--without",
     multiple=True,
-    metavar="INVARIANT",
-    help="Do not assume this invariant, to see which proofs depend on it. With --repaired, name a"
-    " repair instead, to try the proof without that repair. May be repeated.",
-)
-@options.int_option(
-    "--max-states",
-    default=MOST_STATES,
-    said="If an invariant is not proved, search this many states for a counterexample.",
+    metavar="REPAIR",
+    help="With --repaired, try the proof without this repair. May be repeated.",
 )
 @click.option(
     "--smtlib",
@@ -157,7 +146,7 @@ MOST_REPLICAS = 5
 )
 @options.format_option
 @METER.running("proving")
-def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
+def prove(  # noqa: C901, PLR0912 - one case for each proof
     names: tuple[str, ...],
     segments: int,
     replicas: int | None,
@@ -176,7 +165,6 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
     fresh: bool,
     is_listed: bool,
     without: tuple[str, ...],
-    max_states: int,
     scripts: Path | None,
     form: Format,
     junit: Path | None = None,
@@ -197,9 +185,6 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
     record when frontends update their cached metadata as they do in production (the mode `raft`).
     With --mode raft, it tries the same proof on the documented protocol. That proof fails, and the
     report names the known bugs that are responsible.
-
-    With --mode authoritative, it proves further invariants of the documented protocol, in a simpler
-    mode. --without, --defect and an invariant that only this proof has select it too.
 
     Each proof of Malachi's protocols takes up to 3 minutes on two cores. If a step can violate an
     invariant, the report shows a state in which that happens. What the solver cannot decide never
@@ -225,16 +210,12 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
             raise CommandError("only the newest release has contracts: write --protocol today")
         protocol_name = "today"
     if wants_contracts or protocol_name == "today":
-        if mode == "authoritative" or is_listed or is_sized or replicas:
+        if is_listed or is_sized or replicas:
             raise CommandError(
-                "the contracts are proved in the mode raft, with fixed bounds: drop --mode, --list,"
-                " --segments and --replicas"
+                "the contracts are proved with fixed bounds: drop --list, --segments and --replicas"
             )
         wants_contracts = True
-    elif not (is_listed or replicas or mode == "raft"):
-        is_plain = not (mode or repairs or without or defect or is_sized)
-        wants_contracts = selects_contracts(names, None if repairs else defect, is_plain=is_plain)
-    if wants_contracts:
+    if wants_contracts or not (repairs or mode or is_listed or is_sized or replicas):
         from malachi_model.checker.prove.reports import contracts  # noqa: PLC0415 - the other proofs start sooner
 
         kept = repairs_without(repairs, without)
@@ -252,9 +233,7 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
         raise CommandError(
             "--edited, --record and --assume-uniform need --contracts or --protocol target"
         )
-    if repairs and mode == "authoritative":
-        raise CommandError("repairs are for the mode raft: drop --mode authoritative")
-    if repairs or mode == "raft":
+    if repairs or mode:
         if names or is_listed:
             raise CommandError(
                 "in the mode raft the invariants are proved together: drop INVARIANT and --list,"
@@ -267,24 +246,9 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
         results = prove_all(asked, changed, workers, is_fresh=is_fresh)
         conclusion = report_durability(results, asked, changed, form, is_verbose=is_verbose)
         return write_ci_files(junit, markdown, conclusion)
-    if replicas is not None:
-        raise CommandError("--replicas is for the proof in the mode raft: add --repaired")
-    if is_listed:
-        if junit or markdown:
-            raise CommandError("--list gives no verdict: drop --junit and --markdown")
-        list_invariants(names, form)
-        return Exit.OK
-    report_authoritative = OPTIONS.part("prove --mode authoritative")
-    asked = ProofSetup(segments, timeout, without=frozenset(without))
-    conclusion = report_authoritative(
-        names,
-        asked,
-        defect,
-        scripts,
-        workers,
-        form,
-        max_states,
-        is_fresh=is_fresh,
-        is_verbose=is_verbose,
-    )
-    return write_ci_files(junit, markdown, conclusion)
+    if is_sized or replicas:
+        raise CommandError("--segments and --replicas are for an inductive proof: add --repaired")
+    if junit or markdown:
+        raise CommandError("--list gives no verdict: drop --junit and --markdown")
+    list_invariants(names, form)
+    return Exit.OK

@@ -11,7 +11,6 @@ from malachi_model.checker.commands.options import format_option
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.settings.budgets import usage_of
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
-from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
 from malachi_model.checker.scope_files.scope_levels import Level
@@ -109,7 +108,7 @@ def symmetries_of(scope: Scope) -> list[str]:
 
 def supports_symbolic(scope: Scope) -> bool:
     """Return whether a scope can be searched with symbolic integers."""
-    return why_not_symbolic(scope) is None
+    return scope.machine is not None
 
 
 def format_size(scope: Scope) -> str:

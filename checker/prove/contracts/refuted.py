@@ -10,9 +10,7 @@ class Refutation(NamedTuple):
 
     step: str
     invariant: str
-    segments: int = 1
-    """The number of segments that is enough to catch the defect."""
 
 
 _DATA = shipped_toml("malachi_model.checker.prove.contracts", "refuted.toml")
-REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA.items()}
+REFUTED = {name: Refutation(*where) for name, where in _DATA.items()}

@@ -33,7 +33,7 @@ from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, CreateTopic, MergeRanges, SplitRange
-from malachi_model.spec.laws import ranges, supporting
+from malachi_model.spec.laws import ranges
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import Asking
 from malachi_model.spec.values import replace
@@ -129,7 +129,8 @@ def store(bounds: Bounds, rules: Rules, claimed: Collection[str]) -> Scene:
         calls.add_outer("store_fence", Latch(end, size), segment=segment_id, start_offset=start)
 
     def of_latch() -> Iterator[Case]:
-        is_covered = supporting.a_latch_names_the_end_of_its_log(projection.copy_of(after))
+        copy = projection.copy_of(after)
+        is_covered = copy.answered is None or copy.answered[0] == copy.end  # as in each drawn copy
         yield case(the_proof_covers_the_result, is_covered)
 
     states = Services(copy=before), Services(copy=after, earlier=before)

@@ -1,7 +1,6 @@
 """Asks Z3 whether the assumptions on an execution path imply the invariants to be proved."""
 
 import re
-import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
@@ -44,11 +43,6 @@ def path_facts(
     narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     decided = map(formula_of, (*path.domain, *path.condition))
     return as_facts((*assumed, *(each for each in narrowed if each not in hints), *decided))
-
-
-def wall_seconds() -> float:
-    """Return the time of a clock with which a cached proof may measure, but decide nothing."""
-    return time.perf_counter()
 
 
 def obligation_json(

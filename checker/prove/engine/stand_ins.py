@@ -32,7 +32,7 @@ from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.rules.first_topic import RANGE, TOPIC
-from malachi_model.checker.support.checkouts import SCOPED, module_name
+from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import producing, reading, store
 from malachi_model.reference.controlplane import segments_of
@@ -192,11 +192,6 @@ class LazyRanges(StandIn):
         return (frozenset() if self.range_id in other else self.real_value()) | other
 
 
-def lazy_ranges(name: str) -> frozenset[RangeId]:
-    """Return a set that may or may not hold the proof's single range."""
-    return cast("frozenset[RangeId]", LazyRanges(name, RANGE))
-
-
 def _segments_in_view(front: Frontend) -> Listing:
     return segments_of(metadata_of(front.view, TOPIC), RANGE)
 
@@ -286,7 +281,6 @@ KEEPING = tuple(
         "checker/model/malachi/guarantees",
         *SCOPED,
         "checker/prove",
-        "extensions/archive/prove",
         "extensions/target/prove",
     )
 )
@@ -308,10 +302,8 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.engine.loops",
         "malachi_model.checker.prove.engine.paths",
         "malachi_model.checker.prove.engine.proxies",
-        "malachi_model.checker.prove.engine.regions",
         "malachi_model.checker.prove.engine.solving",
         "malachi_model.checker.prove.engine.stand_ins",
-        module_name("extensions/archive/prove/symbolic_search.py"),
     }
 )
 """The modules that symbolic execution does not patch, although `MEASURED` matches them.

@@ -7,8 +7,6 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
 from malachi_model.checker.prove.contracts.claims import CLAIMS, READING
-from malachi_model.checker.prove.contracts.names import added_invariant_names
-from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.report.malachi.bugs.explanations import (
     searched_invariants as known_invariants,
@@ -25,19 +23,11 @@ def _is_contract(name: str) -> bool:
     )
 
 
-def selects_contracts(names: Sequence[str], defect: str | None, *, is_plain: bool) -> bool:
-    """Whether a command asks for the contracts. It `is_plain` if no option names another proof."""
-    if not all(map(_is_contract, names)):
-        return False
-    is_of_pages = defect is not None and exact_defect_name(defect) in REFUTED_OF_PAGES
-    return is_plain or is_of_pages or any(name not in added_invariant_names() for name in names)
-
-
 def contract_named(name: str) -> str:
     """Return the exact name of a property or an invariant. Raises CommandError if there is none."""
     if name.upper() in properties():
         return name.upper()
-    if not (_is_contract(name) or name in added_invariant_names() or name in known_invariants()):
+    if not (_is_contract(name) or name in known_invariants()):
         raise CommandError(not_proved_message(name))
     return name
 
@@ -69,9 +59,7 @@ def not_proved_message(name: str) -> str:
     if re.fullmatch(r"[SP]\d+", name.upper()):
         return unknown("property", name, (), "malachi-model spec --properties")
     if name not in known_invariants():
-        names = sorted(
-            {*known_invariants(), *added_invariant_names(), *CLAIMS["documented"].invariants}
-        )
+        names = sorted({*known_invariants(), *CLAIMS["documented"].invariants})
         return unknown("invariant", name, names, "malachi-model prove --list")
     return f"{name} is not proved, only searched: `malachi-model explain {name}` says where"
 
@@ -82,16 +70,11 @@ def exact_defect_name(defect: str) -> str:
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
     if found.name not in DEFECTS_BY_NAME or not DEFECTS_BY_NAME[found.name].changes:
-        raise unproved_defect_error(found.name)
+        raise CommandError(
+            f"{found.name} changes nothing that is proved: see its scope with malachi-model defects"
+            f" {found.name}"
+        )
     return found.name
-
-
-def unproved_defect_error(defect: str) -> CommandError:
-    """Return the error for a defect that changes nothing that the prover covers."""
-    return CommandError(
-        f"{defect} changes nothing that is proved: see its scope with malachi-model defects"
-        f" {defect}"
-    )
 
 
 class TargetOptions(NamedTuple):

@@ -235,7 +235,7 @@ def report_contracts(
     else:
         _print_failures(claims, outcome)
     if chosen.is_verbose and conclusion.verdict == "PASS":
-        print_invariant_table(outcome, is_long=False)
+        print_invariant_table(outcome)
     say("")
     conclusion.show()
     return conclusion

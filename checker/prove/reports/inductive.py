@@ -1,8 +1,7 @@
-"""The report of the proof in the mode `raft`, and what other inductive proofs share with it."""
+"""The report of the proof in the mode `raft`, and what the other proofs share with it."""
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.repaired.proof import PARTS
@@ -16,8 +15,8 @@ from malachi_model.checker.support.verdicts import Conclusion, conclude
 from malachi_model.checker.support.wording import counted
 
 
-def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
-    """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
+def print_invariant_table(outcome: ProofOutcome) -> None:
+    """Print a line for each invariant."""
     rows = sorted(outcome.rows.values(), key=lambda row: row.invariant)
     width = max((len(row.invariant) for row in rows), default=0)
     for row in rows:
@@ -26,8 +25,6 @@ def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
             f" {counted(row.steps, 'step'):>8}"
             f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
         )
-        if is_long:
-            print_step_results(outcome, row.invariant)
 
 
 def print_open_points(points: Sequence[tuple[str, str]]) -> None:
@@ -35,18 +32,6 @@ def print_open_points(points: Sequence[tuple[str, str]]) -> None:
     if len(points) > 1:
         for what, why in points:
             say(f"not proved: {what}: {why}")
-
-
-def print_step_results(outcome: ProofOutcome, invariant: str) -> None:
-    """Print the result of one invariant at each step."""
-    for result in outcome.results:
-        found: Any = result["laws"]
-        for each in found:
-            if each["law"] == invariant:
-                say(
-                    f"  {result['step']:<24} {result['shapes']:>7,} shapes"
-                    f" {each['paths']:>7,} paths  {each['verdict']:<8} {each['seconds']:>7.1f} s"
-                )
 
 
 def report_durability(
@@ -70,7 +55,7 @@ def report_durability(
     durability.print_theorem(conclusion, asked)
     durability.print_covered_functions(functions, is_verbose=is_verbose)
     if is_verbose:
-        print_invariant_table(outcome, is_long=False)
+        print_invariant_table(outcome)
     durability.print_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
     print_open_points(outcome.unknown)
     say("")

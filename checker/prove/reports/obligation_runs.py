@@ -1,19 +1,10 @@
 """Runs the proof obligations of Malachi's protocols, or takes their results from the cache."""
 
-from collections.abc import Collection
-from functools import partial
 from typing import Any
 
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.engine.edited_branches import EXERCISED, untried_edits
-from malachi_model.checker.prove.proof_run import (
-    UNCACHED,
-    Plain,
-    Proofs,
-    ProofSetup,
-    Runner,
-    run_obligation,
-)
+from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup
 from malachi_model.checker.prove.repaired.proof import STEPS
 from malachi_model.checker.search.verdict_cache import prune_verdicts
 from malachi_model.checker.support.output import complain
@@ -23,21 +14,10 @@ from malachi_model.checker.support.wording import counted
 KEPT = "what is proved is kept until the code changes"
 
 
-def prove_all(
-    asked: ProofSetup,
-    defect: str | None,
-    jobs: int,
-    *,
-    is_fresh: bool,
-    steps: Collection[str] = (),
-    run: Runner = run_obligation,
-) -> list[Plain]:
-    """Return the result of every proof obligation in order, from the cache or newly computed.
-
-    Without `steps` and `run`, they are those of the durability proof.
-    """
-    names = list(steps or STEPS)
-    proofs = None if is_fresh else Proofs(asked, asked.rules(defect), run)
+def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
+    """Return the result of each step of the durability proof, from the cache or newly computed."""
+    names = list(STEPS)
+    proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
     results = {name: found for name in names if proofs and (found := proofs.cached_result(name))}
     left = [name for name in names if name not in results]
     if left:
@@ -55,8 +35,7 @@ def prove_all(
 
     # The steps differ too much in cost for a count of them to tell the time that is left.
     with METER.running(f"{len(results)} of {len(names)} steps"):
-        prover = partial(proof_run.cached_prover, run=run)
-        proof_run.prove_in_parallel(left, asked, defect, jobs, note_result, prover)
+        proof_run.prove_in_parallel(left, asked, defect, jobs, note_result)
     if reasons:
         complain(f"proofs are not cached: {reasons[0]}")
     return with_untried_edits([results[name] for name in names])

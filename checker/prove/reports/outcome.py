@@ -5,25 +5,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
-from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.output import write_json
 from malachi_model.checker.support.verdicts import Conclusion
 
 JSON_VERDICTS = {"PASS": "proved", "FAIL": "refuted", "UNDECIDED": "unknown"}
-MOST_STATES = 20_000
-"""The limit on the states of each search for a run that breaks an invariant."""
-
-
-@dataclass(frozen=True, slots=True)
-class Reach:
-    """The result of searching for runs that break some invariants."""
-
-    traces: Mapping[str, Trace]
-    """For each invariant, a shortest run that breaks it."""
-    scopes: tuple[tuple[str, int], ...]
-    """The name of each model searched, with the number of states in its longest search."""
-    numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
 @dataclass(slots=True)
@@ -49,8 +34,6 @@ class ProofOutcome:
 
     def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
         self.results: Sequence[Mapping[str, Any]] = results
-        self.reach = Reach({}, ())
-        """The result of searching for real runs that break the invariants whose proof failed."""
         self.rows: dict[str, InvariantRow] = {}
         self.refuted: list[tuple[str, Mapping[str, Any]]] = []
         self.unknown: list[tuple[str, str]] = []
@@ -84,22 +67,6 @@ class ProofOutcome:
             elif invariant["verdict"] == "unknown" and not is_explained:
                 self.unknown.append((f"{invariant['law']}, {result['step']}", invariant["unknown"]))
 
-    def downgrade_dependents(self, everything: ProofOutcome) -> None:
-        """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
-
-        `everything` is the result for all invariants, including those that were not requested.
-        """
-        others = sorted(everything.rows.keys() - self.rows.keys())
-        failed = [everything.rows[invariant] for invariant in others]
-        failed = [row for row in failed if row.verdict != "proved"]
-        for row in self.rows.values():
-            if failed and row.verdict == "proved":
-                row.verdicts.add("unknown")
-                said = ", ".join(f"{each.invariant} is {each.verdict}" for each in failed)
-                self.unknown.append(
-                    (row.invariant, f"its proof assumes the other invariants, and {said}")
-                )
-
     def write_json(
         self,
         conclusion: Conclusion,
@@ -114,17 +81,8 @@ class ProofOutcome:
             "conclusion": conclusion.as_json(),
             "steps": list(self.results),
             "cut": [{"step": step, "why": why} for step, why in left_out.items()],
-            "reached": [
-                {
-                    "law": invariant,
-                    "moves": [move.label for move in trace.moves],
-                    "numbers": dict(self.reach.numbers.get(invariant, {})),
-                }
-                for invariant, trace in sorted(self.reach.traces.items())
-            ],
-            "searched": [{"world": scope, "states": states} for scope, states in self.reach.scopes],
             "segments": asked.segments,
             "defect": defect,
-            "without": sorted(asked.without),
+            **{field: [] for field in ("reached", "searched", "without")},  # of the released schema
         }
         write_json("prove", content | more)

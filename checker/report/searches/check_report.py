@@ -113,21 +113,6 @@ def states_phrase(goal: GoalReport) -> str:
     return f": in {'' if goal.is_all else 'at least '}{counted(goal.states, 'state')}"
 
 
-def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how many invariants hold and goals are reached, then a line per problem or bug."""
-    held = sum(map(_is_unviolated, report.laws))
-    reached = sum(goal.reached for goal in report.goals)
-    hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
-    felt = f"; bounds hit: {', '.join(hit)}" if hit else ""
-    yield (
-        f"{held} of {counted(len(report.laws), 'invariant')} hold, "
-        f"{reached} of {counted(len(report.goals), 'goal')} reached{felt}"
-    )
-    for line in invariant_lines(scope, report):
-        if not line.startswith(("holds", "reached")):
-            yield line
-
-
 def bound_lines(report: Report) -> Iterator[str]:
     """Yield a line for each bound of the scope, which says whether the bound prevented any step.
 

@@ -5,13 +5,12 @@ from dataclasses import dataclass
 from functools import partial
 from operator import call, not_
 from types import MappingProxyType, NoneType
-from typing import Any, cast
+from typing import Any
 
 from malachi_model.checker.calls.event_recorder import Recorder
 from malachi_model.checker.calls.step_events import Done
 from malachi_model.checker.search.model import Guard, Outcome, Rule, Step
 from malachi_model.extensions.archive.mechanisms.variables import Answered, Fence, Held, Sent
-from malachi_model.spec.values import replace
 
 Outcomes = Sequence[Outcome]
 Condition = Callable[[Any], bool]
@@ -110,16 +109,6 @@ def owner_of(rule: Callable[..., object]) -> object:
     if isinstance(rule, partial):
         return owner_of(rule.func)
     return getattr(rule, "__self__", rule)
-
-
-def with_owner[Function: Callable[..., object]](rule: Function, owner: object) -> Function:
-    """Return `rule` bound to `owner` instead, keeping its conditions and partial arguments."""
-    if isinstance(rule, ConditionalRule):
-        return replace(rule, rule=with_owner(rule.rule, owner))
-    if isinstance(rule, partial):
-        held = partial(with_owner(rule.func, owner), *rule.args, **rule.keywords)
-        return cast("Function", held)
-    return cast("Function", getattr(owner, getattr(rule, "__name__", "__call__")))
 
 
 def has_budget(number: int) -> bool:

@@ -33,22 +33,6 @@ def formatter_of(settings: ScopeSettings) -> Callable[[Parts], Parts]:
     return next((show for applies, show in SHOWN if applies(settings)), format_one_range)
 
 
-def why_not_symbolic(settings: ScopeSettings) -> str | None:
-    """Return why a scope cannot be searched with symbolic integers, or None if it can."""
-    if settings.has_consumer:
-        return (
-            "its pages are made of single records;"
-            " `malachi-model prove` checks them for all integers"
-        )
-    if settings.is_calls_only:
-        return "nothing is produced in it, so that no integer of it can be any other"
-    if settings.is_reshaped:
-        return "its records are told apart by their keys, one by one"
-    if settings.settles:
-        return "its liveness goals are checked on the graph of its explicit states"
-    return "its consumer takes single records" if settings.reads else None
-
-
 def faults_in(table: Table, settings: ScopeSettings) -> Iterator[Allowed]:
     """Yield the faults that the table itself names, and not those that it has through `like`."""
     if table.get("faults"):
@@ -82,5 +66,4 @@ SMALL_MODELS = SmallModels(
     formatter_of=formatter_of,
     counterexamples_of_kind=naming.counterexamples_of_kind,
     faults_in=faults_in,
-    why_not_symbolic=why_not_symbolic,
 )

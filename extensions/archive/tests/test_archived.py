@@ -20,7 +20,7 @@ from tests.support.harness.plans import unsampled_plan
 
 LOADED = """
 import sys
-print(*(it for it in sys.modules if ".archive.mechanisms" in it or ".archive.prove" in it))
+print(*(it for it in sys.modules if ".archive.mechanisms" in it))
 """
 COMMAND = """
 import sys

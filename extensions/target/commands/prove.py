@@ -399,7 +399,7 @@ def report_target(
         print_narrowings(asked)
         for result in tried:
             say(f"{result['step']:<32} {result['paths']:>7,} paths {result['seconds']:>7.1f} s")
-        print_invariant_table(outcome, is_long=False)
+        print_invariant_table(outcome)
     for step, invariant in outcome.refuted:
         print_refutation(step, invariant)
     if is_by_step and (lines := list(reached.lines())):

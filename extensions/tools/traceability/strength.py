@@ -8,7 +8,7 @@ from typing import Literal
 
 from malachi_model.checker.commands.core.defects import results_json, search_defects
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES, Refutation
+from malachi_model.checker.prove.contracts.refuted import REFUTED, Refutation
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
 from malachi_model.checker.report.common.endings import DOCUMENTED, end_with_json, end_with_verdict
 from malachi_model.checker.report.malachi.bugs.expectations import (
@@ -20,7 +20,6 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.verdicts import Checklist, Failed, Passed
 from malachi_model.checker.support.wording import counted
-from malachi_model.extensions.archive.prove.refuting import KNOWN, confirm_refutation
 
 Strength = Literal["both", "search only", "prover only", "neither"]
 ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")
@@ -44,7 +43,7 @@ class DefectComparison:
     @property
     def is_no_longer_refuted(self) -> bool:
         """Whether the prover misses a defect that it is recorded to catch."""
-        return self.caught.record.name in KNOWN and self.refutation is None
+        return self.caught.record.name in REFUTED and self.refutation is None
 
     @property
     def prover_phrase(self) -> str:
@@ -52,9 +51,9 @@ class DefectComparison:
         if self.refutation is not None:
             return f"{self.refutation.invariant} at {self.refutation.step}"
         if self.is_no_longer_refuted:
-            known = KNOWN[self.caught.record.name]
+            known = REFUTED[self.caught.record.name]
             return f"NOT REFUTED any more: {known.invariant} at {known.step}"
-        return "it changes nothing that is proved"
+        return "no contract is known to refute it"
 
     def as_json(self) -> dict[str, object]:
         """Return the comparison as a JSON object."""
@@ -77,10 +76,10 @@ def print_comparisons(compared: Sequence[DefectComparison]) -> None:
 
 
 def refutation_of(defect: str) -> Refutation | None:
-    """Return where a proof is recorded to refute a defect, if it still does."""
-    known = REFUTED_OF_PAGES.get(defect)
+    """Return where the proof of contracts is recorded to refute a defect, if it still does."""
+    known = REFUTED.get(defect)
     if known is None:
-        return confirm_refutation(defect)
+        return None
     rules = rules_of("documented", defect=defect)
     return known if is_refuted(known.step, known.invariant, rules) else None
 

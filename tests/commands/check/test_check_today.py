@@ -217,7 +217,7 @@ def test_a_bug_that_malachi_has_fixed_excuses_nothing():
         ("check client-retry --protocol today", Exit.USAGE),
         ("simulate client-retry --protocol today", Exit.USAGE),
         ("check --protocol today --repaired", Exit.USAGE),
-        ("prove --protocol today --mode authoritative", Exit.USAGE),
+        ("prove --protocol today --segments 2", Exit.USAGE),
     ],
 )
 def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, code):

@@ -12,7 +12,7 @@ from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.judging import Attempt
 from malachi_model.checker.prove.contracts.learning import LearningSolver
 from malachi_model.checker.prove.contracts.obligations import obligations
-from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES
+from malachi_model.checker.prove.contracts.refuted import REFUTED
 from malachi_model.checker.prove.contracts.streams import COPIES, COUNTER, SOURCES
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
 from malachi_model.checker.prove.engine.paths import Explorer
@@ -159,8 +159,8 @@ def test_a_mutant_refutes_the_invariant(invariant):
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=5)
-@pytest.mark.parametrize("defect", REFUTED_OF_PAGES)
-def test_each_defect_of_pages_is_refuted(defect):
+@pytest.mark.parametrize("defect", REFUTED)
+def test_each_recorded_defect_is_refuted(defect):
     assert refutation_of(defect) is not None
 
 

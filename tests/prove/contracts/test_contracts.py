@@ -13,7 +13,6 @@ from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.prove.contracts import record
 from malachi_model.checker.prove.contracts.claims import CLAIMS, INVARIANTS_OF
 from malachi_model.checker.prove.contracts.record import Record, recorded_claims
-from malachi_model.checker.prove.reports.arguments import selects_contracts
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.traceability.properties import NAMED
 from malachi_model.spec.premises import is_tempting
@@ -98,11 +97,10 @@ def test_only_a_finished_proof_names_a_property(arguments, code, proved, capsys)
         "S3",
         "S7",
         "S99",
-        "a_full_head_owes_a_rol",
         "reading",
         "S22 --protocol today",
         "S12 --record",
-        "S12 no_offset_is_acknowledged_twice",
+        "S12 a_range_has_at_most_one_head",
         "--contracts nothing",
         "--contracts --segments 4",
         "--contracts --protocol target",
@@ -112,14 +110,6 @@ def test_only_a_finished_proof_names_a_property(arguments, code, proved, capsys)
 def test_what_is_not_claimed_cannot_be_proved_or_recorded(arguments, capsys, golden):
     assert run(["prove", *arguments.split()]) == Exit.USAGE
     golden("prove", capsys.readouterr().err)
-
-
-def test_a_name_or_defect_that_only_one_proof_has_selects_that_proof():
-    assert selects_contracts(["a_requested_roll_is_owed"], None, is_plain=True)
-    assert not selects_contracts(["a_requested_roll_is_owed"], "D25", is_plain=False)
-    assert not selects_contracts(["no_offset_is_acknowledged_twice"], None, is_plain=True)
-    assert selects_contracts(["a_page_stands_in_order"], None, is_plain=False)
-    assert selects_contracts([], "D53", is_plain=False)
 
 
 @pytest.fixture(scope="module")

@@ -96,12 +96,10 @@ STEPS = """
 import json
 from malachi_model.checker.prove.contracts.worker import contract_prover
 from malachi_model.checker.prove.proof_run import ProofSetup, run_obligation
-from malachi_model.extensions.archive.prove import results as archived
 from malachi_model.reference.repair_table import REPAIRS
 repaired, documented = ProofSetup(1, repairs=tuple(REPAIRS)), ProofSetup(1)
 results = [
     run_obligation("a batch arrives", repaired, repaired.rules(None)),
-    archived.run_obligation("three copies take a batch", documented),
     contract_prover("documented", documented, None, notes_calls=False)("a store"),
 ]
 print(json.dumps(results))
@@ -121,11 +119,11 @@ def results_after(old, new, script, folder):
 
 @pytest.mark.slow
 def test_no_proof_passes_a_store_that_gives_all_records_of_a_batch_one_offset(tmp_path):
-    repaired, *others = results_after("Offset(log.end + place)", "log.end", STEPS, tmp_path)
+    repaired, contracts = results_after("Offset(log.end + place)", "log.end", STEPS, tmp_path)
 
     refuted = [it["law"] for it in repaired["laws"] if it["refuted"]]
     assert refuted == ["a_copy_holds_what_the_primary_wrote"]
-    assert [result["unknown"].partition(":")[0] for result in others] == [STORE, STORE]
+    assert contracts["unknown"].partition(":")[0] == STORE
 
 
 READ = """

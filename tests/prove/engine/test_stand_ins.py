@@ -32,13 +32,13 @@ from malachi_model.checker.prove.repaired import (
     scenes,
     symbols,
 )
-from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC
-from malachi_model.extensions.archive.prove import start_states, unknown_batches
+from malachi_model.checker.rules.first_topic import BROKERS, RANGE, TOPIC, first_view, segment_of
 from malachi_model.extensions.target import prove as target_proof
 from malachi_model.extensions.target.prove.symbolic import lazy, names, records
 from malachi_model.reference import frontend
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.store import Latch, Log
+from malachi_model.reference.vnodes import DEFAULT_VNODE, metadata_of
 from malachi_model.spec.commands import DeleteSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import RangeId, Record, Roll, Segment, SegmentId
@@ -207,11 +207,18 @@ def maybe_forgotten(valuation, name):
     return lemma.MaybeForgotten(name, Map({RANGE: unknown})), real
 
 
+def view_with(segment):
+    """A view that lists one segment."""
+    view = first_view()
+    listed = replace(metadata_of(view, TOPIC), segments=Map({segment_of(0): segment}))
+    return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
+
+
 @pair(*LOOPS, "Map(A)", "A.update(b)")
 def view_of_a_reply(valuation, name):
-    view = start_states.view_with_segments([Segment(RANGE, BROKERS, valuation.flag(name))])
+    view = view_with(Segment(RANGE, BROKERS, valuation.flag(name)))
     scene = SimpleNamespace(view=lambda _: view)
-    return frontend_steps._LazyReplyView(scene, name, start_states.FIRST_VIEW), view.vnodes
+    return frontend_steps._LazyReplyView(scene, name, first_view()), view.vnodes
 
 
 @pair(*SLICES, *LOOPS, *HASHED, "A.index('b1')")
@@ -223,7 +230,7 @@ def lazy_tuple(valuation, name):
 @pair(*SETS, *LOOPS, *HASHED, member=RANGE, stranger=OTHER)
 def lazy_ranges(valuation, name):
     has_range = valuation.number(name, 0, 1)[1]
-    return stand_ins.lazy_ranges(name), frozenset([RANGE] * has_range)
+    return stand_ins.LazyRanges(name, RANGE), frozenset([RANGE] * has_range)
 
 
 @pair(*SETS, *LOOPS, member=OTHER, stranger=RANGE)
@@ -277,14 +284,6 @@ def name_of_a_topic(valuation, _name):
 def blob(valuation, name):
     unknown, size = valuation.number(name, 0, 2)
     return stand_ins.Blob(unknown), name.encode() * size
-
-
-@pair(*TEXTS)
-def batch_bytes(valuation, name):
-    unknown, size = valuation.number(name, 1, 2)
-    stand_in = unknown_batches.BatchBytes(unknown)
-    stand_in.name = name
-    return stand_in, name.encode() * size
 
 
 @pair(*HASHED, "A.fence_sent_at", "replace(A, start_offset=i)", "replace(A, fence_sent_at=None)")
@@ -351,17 +350,6 @@ def run_tuple(valuation, name):
     runs, real = stretches(valuation, name)
     values = (stand_ins.AnyRun(None, b"", offset=first, count=count) for first, count in runs)
     return stand_ins.tuple_of_runs(values), real
-
-
-@pair(*SLICES)
-def batches(valuation, name):
-    runs, real = stretches(valuation, name, 1)
-    values = (
-        replace(batch, offset=first)
-        for first, count in runs
-        for batch in unknown_batches.counted_records(str(first), count, count * 100)
-    )
-    return unknown_batches.SliceableRecords(values), real
 
 
 CONDITIONS = templates("""
@@ -543,6 +531,6 @@ def test_every_stand_in_of_the_provers_is_compared():
 
 @pytest.mark.parametrize("range_id", [RANGE, OTHER])
 def test_the_cached_listing_is_that_of_the_range_that_was_asked_for(range_id):
-    view = start_states.view_with_segments([Segment(RANGE, BROKERS, 0)])
+    view = view_with(Segment(RANGE, BROKERS, 0))
 
     assert stand_ins.cached_listing(view, range_id) == listing_in(view, range_id)

@@ -34,12 +34,7 @@ from malachi_model.checker.prove.repaired.symbols import (
     symbolic_records,
 )
 from malachi_model.checker.prove.reports import obligation_runs
-from malachi_model.checker.rules.rules import REFERENCE
 from malachi_model.checker.support.exits import Exit
-from malachi_model.extensions.archive.prove.closure import SHAPE
-from malachi_model.extensions.archive.prove.obligations import obligations
-from malachi_model.extensions.archive.prove.proving import prove_obligation
-from malachi_model.extensions.archive.prove.results import counterexample_json
 from malachi_model.reference import store
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.replies import SegmentExists
@@ -295,42 +290,6 @@ def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
         assert refuted_in(defect["step"])
 
 
-@pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize(
-    ("function", "step", "invariant"),
-    [
-        (
-            "store.append_with_quorum",
-            "three copies take a batch",
-            "an_answered_batch_lies_in_every_copy_that_counts",
-        ),
-        ("rolling.fences_to_send", "pacing", SHAPE),
-        (
-            "coordinating.seal_at_highest",
-            "three copies fail over",
-            "acknowledged_records_lie_below_the_edge",
-        ),
-    ],
-)
-def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(
-    function, step, invariant
-):
-    """The proof of the documented protocol refutes these defects too, with large numbers.
-
-    So it really runs the edited functions. The `SHAPE` case shows that it notices a step which
-    leaves the states that it covers.
-    """
-    stage = obligations(REFERENCE, 1)[step]
-
-    with seeded(BY_FUNCTION[function]):
-        shown = counterexample_json(
-            stage, prove_obligation(step, stage).invariants[invariant].refuted, invariant
-        )
-
-    assert max(shown["values"].values()) >= 10**9 // 4
-    assert shown["before"]
-
-
 @pytest.mark.slow_except(every=4)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("repair", NEEDED)
@@ -401,7 +360,9 @@ def test_unsupported_symbolic_operations_are_undecided_and_exceptions_are_refute
     raising = replace(REPAIRED, come_back=lambda log: log if log.start < 10**9 else {}[0])
 
     golden("prove", prove_step("a broker restarts", hashing, 1)["unknown"])
-    assert refuted_in("a broker restarts", raising) == {SHAPE}
+    assert refuted_in("a broker restarts", raising) == {
+        "a_step_ends_in_a_state_of_the_assumed_shape"
+    }
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from tests.support.invariants import (
     cases_refreshing,
     cases_repairs,
     cases_rolling,
-    cases_supporting,
     invariant_cases,
 )
 
@@ -19,5 +18,4 @@ CASES = (
     *cases_refreshing.CASES,
     *cases_repairs.CASES,
     *cases_rolling.CASES,
-    *cases_supporting.CASES,
 )

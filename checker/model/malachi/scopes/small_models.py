@@ -46,7 +46,6 @@ class SmallModels(NamedTuple):
     counterexamples_of_kind: Callable[[str, Any], tuple[str, ...]]
     faults_in: Callable[[Table, Any], Iterator[tuple[str, Any]]]
     """Yields the word for each fault that a table `world` allows, and the settings without it."""
-    why_not_symbolic: Callable[[Any], str | None]
 
 
 @cache

@@ -135,13 +135,10 @@ def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
     program = """
 from malachi_model.checker.prove.reports.obligation_runs import with_untried_edits
 from malachi_model.checker.prove.proof_run import Proofs, ProofSetup
-from malachi_model.extensions.archive.prove.results import obligations, run_obligation
-asked = ProofSetup(segments=1)
-proofs = Proofs(asked, asked.rules(None), run_obligation)
-for name in obligations(asked.rules(None), 1):
-    if "record" in name and "exercised" in proofs.prove_and_cache(name)[0]:
-        print(with_untried_edits([proofs.cached_result(name)])[1]["unknown"])
-        break
+asked = ProofSetup(segments=1, repairs=())
+proofs, step = Proofs(asked, asked.rules(None)), "a fence is recorded"
+proofs.prove_and_cache(step)[0]
+print(with_untried_edits([proofs.cached_result(step)])[1]["unknown"])
 """
     with copy.edited(rolling, copy.with_first_line(rolling, "record_seal", line)):
         variables = os.environ | copy.variables
