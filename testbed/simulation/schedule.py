@@ -8,7 +8,6 @@ one occurrence of it, such as "at 40 ms, the second frontend restarts". `Dice` i
 generator.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -18,8 +17,6 @@ from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_ac
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 
-SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
-"""Matches a seed such as `31` or `31.960`. Each number after a dot is one mutation."""
 OF_MESSAGES = ("delay", "lose", "duplicate")
 OF_ACTS: Mapping[str, str] = {
     **{kind: kind for kind in ("stop", "restart", "expire", "move")},

@@ -1,16 +1,15 @@
 """The benchmarks still understand the stored bugs, and the reports of today's commands."""
 
-import math
 import sys
 from dataclasses import replace
 
 import pytest
 
-from bench.detection import default_catches, edits, first_failure, frontend_edits
+from bench.detection import edits, frontend_edits
 from bench.peers import ours, pythons
 from bench.peers.measuring import run
 from bench.speed import release
-from testbed.checkouts import COMMAND, ROOT, Checkout
+from testbed.checkouts import COMMAND, ROOT
 from testbed.elixir import sources_of
 from testbed.stored_edits import DATA, edits_in
 
@@ -24,26 +23,6 @@ def test_each_stored_edit_of_the_elixir_stand_in_still_fits():
 
     for name, edit in frontend_edits.EDITS.items():
         assert all(sources[it["file"]].count(it["old"]) == 1 for it in edit["changes"]), name
-
-
-def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits():
-    protocols = {
-        bug.name.partition("/")[2]: [protocol.name for protocol in bug.protocols]
-        for bug in default_catches.harmful_changes()
-    }
-
-    assert protocols["harmful-malachi-compact-journal"] == ["documented", "repaired"]
-    assert protocols["harmful-late-move"] == ["target"]
-    assert "documented-correct-ranges-in-arrival-order" not in protocols
-
-
-@pytest.mark.long
-def test_the_wait_for_a_failure_ends_with_its_report_or_counts_as_endless(tmp_path):
-    (edit,) = (it for it in first_failure.harmful_edits() if it.name.endswith("damaged-vote"))
-    copy = Checkout(tmp_path)
-
-    assert "a run violates" in first_failure.waiting_for(copy, edit, most_seconds=900).verdict
-    assert first_failure.waiting_for(copy, edit, most_seconds=0).cpu == math.inf
 
 
 @pytest.mark.long

@@ -1,13 +1,10 @@
 """Searches that several test files need. Each runs once in a run of the tests."""
 
-from contextlib import contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
-from malachi_model.checker.findings import searches as findings_searches
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.report.malachi.runs import todays_runs
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.extensions.tools.explorer.stepping import subjects
@@ -32,17 +29,3 @@ def report_of(name):
 def shared_with_the_explorer(name):
     """Let the explorer open this defect or counterexample with the shared search."""
     return patch.object(subjects, "search", lambda _model: report_of(name))
-
-
-@contextmanager
-def shared_with_commands():
-    """Let `defects` and `findings` use the shared searches in place of their own."""
-
-    def cached(_searches, job):
-        return next((report_of(name) for name in BUILDS if BUILDS[name] == job.build), None)
-
-    with (
-        patch.object(Searches, "cached_report", cached),
-        patch.object(findings_searches, "find_harmful_run", shortest_run),
-    ):
-        yield

@@ -4,15 +4,11 @@ A *role* is one kind of node of the target protocol. The test plays named runs o
 which the nodes of that role are the ones under test.
 """
 
-import json
 from contextlib import ExitStack, closing
-from dataclasses import replace
 from functools import partial
 
 from malachi_model.extensions.target.model.simulator.nodes import Roles
-from malachi_model.extensions.target.roles import default_runs
 from malachi_model.extensions.target.roles.default_runs import default_names, plays_named
-from malachi_model.extensions.target.roles.durability.workloads import WORKLOADS
 from malachi_model.extensions.target.roles.under_test.programs import Programs
 from malachi_model.extensions.target.roles.under_test.serving import RoleServer
 
@@ -37,19 +33,3 @@ def first_failure(programs, names=None):
     """Return the failure of the first of these runs, or of the default ones, or None."""
     plays = plays_named(programs.roles, names or default_names(programs.roles))
     return next(filter(None, (each(programs).failure for each in plays.values())), None)
-
-
-def try_fewer_seeds(monkeypatch, folder, every):
-    """Leave each role all its scripted runs, and every nth of its random runs."""
-    selected = json.loads(default_runs.SELECTED.read_text("utf-8"))
-    for role, names in selected.items():
-        seeded = [name for name in names if default_runs.SEEDED.fullmatch(name)]
-        selected[role] = [name for name in names if name not in seeded] + seeded[::every]
-    (folder / "selected_runs.json").write_text(json.dumps(selected), "utf-8")
-    monkeypatch.setattr(default_runs, "SELECTED", folder / "selected_runs.json")
-
-
-def try_few_faults(monkeypatch):
-    """Leave each role only its first workload of durability, with a small sample of faults."""
-    for role, (first, *_) in list(WORKLOADS.items()):
-        monkeypatch.setitem(WORKLOADS, role, (replace(first, power_losses=45, damages=18),))
