@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from malachi_model.extensions.archive.prove.obligations import invariant_names
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.explain import meanings as explain_command
@@ -22,6 +21,7 @@ from malachi_model.checker.explain.by_name import (
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.prove.contracts.names import invariant_names
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
 from malachi_model.checker.report.malachi.bugs.explanations import (
     replacement_places,

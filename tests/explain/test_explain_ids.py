@@ -25,13 +25,13 @@ from malachi_model.checker.model.malachi.guarantees.excuses import EXCUSES
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.prove.contracts.names import invariant_names
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
-from malachi_model.extensions.archive.prove.obligations import invariant_names
 from malachi_model.extensions.observe.histories import anomalies
 from malachi_model.extensions.observe.live.generations import Generation
 from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF

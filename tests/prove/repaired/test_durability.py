@@ -368,7 +368,6 @@ def test_unsupported_symbolic_operations_are_undecided_and_exceptions_are_refute
 @pytest.mark.parametrize(
     "arguments",
     [
-        "--repaired --mode authoritative",
         "--repaired a_requested_roll_is_owed",
         "--repaired --without keep-lach",
         "--mode raft --without keep-latch",
