@@ -16,7 +16,8 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
-from malachi_model.checker.conform.frontend.playing.bench import Bench, DeclaredProtocol, PlayResult
+from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
+from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
@@ -49,7 +50,7 @@ def path_of(release: Release) -> Path:
 
 
 def play(bench: Bench, scenario: Scenario) -> PlayResult:
-    """Play a scenario as `conform run` does on a checkout, but without its probes for fixes."""
+    """Play a scenario as `conform run` does on a checkout."""
     playable, _ = without_lacking_queries(bench.welcome(), realistic_scenario(scenario))
     return bench.play(playable, playable.steps, "L3")
 

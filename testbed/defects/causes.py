@@ -8,14 +8,15 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
-from malachi_model.checker.conform.frontend.results.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.results.causes import (
+    group_by_cause,
+)
 from malachi_model.checker.conform.frontend.results.known_failures import (
     compare_with_known,
     index_entries,
     known_failures_toml,
     read_known,
 )
-from malachi_model.checker.conform.frontend.results.summary import group_by_cause
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.defective import PLAYED_AS, FaultyBroker
 from malachi_model.checker.conform.transport.channel import InProcess
@@ -45,14 +46,12 @@ def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
 def first_rule_id(results: Sequence[ScenarioResult]) -> str:
     """Return the rule of the first cause in the report."""
     weighed = [compare_with_known(each, {}, TODAY) for each in results]
-    return group_by_cause(weighed, find_shared_defects(results, "L3"))[0].rule_id
+    return group_by_cause(weighed, {})[0].rule_id
 
 
 def passes(first: Sequence[ScenarioResult], second: Sequence[ScenarioResult]) -> bool:
     """Return whether the list of one run puts up with the failures of another."""
-    text = known_failures_toml(
-        [compare_with_known(each, {}, TODAY) for each in first], {}, (), TODAY
-    )
+    text = known_failures_toml([compare_with_known(each, {}, TODAY) for each in first], (), TODAY)
     with tempfile.TemporaryDirectory() as folder:
         (path := Path(folder) / "known.toml").write_text(text, "utf-8")
         known = index_entries(read_known(path))

@@ -21,7 +21,10 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
 )
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
 from malachi_model.checker.conform.frontend.checking.steps import EPOCH
-from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
+from malachi_model.checker.conform.frontend.checking.variants import (
+    DeclaredProtocol,
+    missing_repair,
+)
 from malachi_model.checker.conform.frontend.stand_ins.serving import frontend_in_state
 from malachi_model.checker.conform.transport.reported_state import BLANK, state_of
 from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
@@ -245,9 +248,9 @@ class SimulatedFrontend:
         logged = LoggedCall(op, record.args, effects, reply, mode, POLICIES, self.planned)
         logged.authorities = authorities
 
-        def judge_with(repairs: Repairs) -> list[Frontend] | Mismatch:
+        def judge_with(repairs: DeclaredProtocol) -> list[Frontend] | Mismatch:
             """Judge the call as that of a frontend with these repairs."""
-            logged.repairs = repairs
+            logged.protocol = repairs
             return logged_calls.judge_call(
                 fronts, logged, check_state if state else None, is_whole=bool(output.front)
             )

@@ -23,8 +23,8 @@ from malachi_model.checker.conform.frontend.checking.session import KEY, POSITIO
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
 from malachi_model.checker.conform.frontend.checking.turns import check_message_id
 from malachi_model.checker.conform.frontend.checking.variants import (
-    OF_FRONTENDS,
-    Repairs,
+    VISIBLE,
+    DeclaredProtocol,
     with_repairs,
 )
 from malachi_model.checker.conform.frontend.playing.bench import Bench
@@ -34,7 +34,6 @@ from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Capabilities, Message
 from malachi_model.checker.conform.transport.reported_state import BLANK, PARTS, State
 from malachi_model.checker.json_codecs.terms import MalformedError, Term, field
-from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.rules.rules import RAFT
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
@@ -76,8 +75,8 @@ class Member(Protocol):
     takes_logs: bool
     is_local: bool
     """Whether the implementation runs in this process, directly on the `Frontend` it is given."""
-    repairs: Repairs
-    """The repairs that this implementation is allowed or required to follow."""
+    repairs: DeclaredProtocol
+    """The protocol that this implementation has to follow."""
 
     def begin(self) -> None:
         """Reset the implementation for a new run."""
@@ -104,7 +103,7 @@ class LocalMember:
         plain = operations_of(add_repairs(RAFT, repairs))
         self._faulty, self._repair_names = faulty, repairs
         self._operations = plain if faulty is None else with_repairs(faulty.operations(), repairs)
-        self.repairs = Repairs(OF_PLANE.intersection(repairs), OF_FRONTENDS.intersection(repairs))
+        self.repairs = DeclaredProtocol(None, VISIBLE.intersection(repairs), has_any_trial_fix=True)
         self.name = "reference" if faulty is None else faulty.name
         self.ops: Collection[str] = OPERATIONS
         self.own: Collection[str] = () if faulty is None else faulty.calls
@@ -143,8 +142,7 @@ class AdapterMember:
 
     def __init__(self, bench: Bench, repairs: Collection[str] = ()) -> None:
         welcome = bench.welcome()
-        found = bench.detect_repairs(welcome.level).repairs
-        self.repairs = Repairs(found, OF_FRONTENDS.intersection(repairs))
+        self.repairs = DeclaredProtocol(None, VISIBLE.intersection(repairs), has_any_trial_fix=True)
         self._bench, self._message_id = bench, 0
         self._capabilities, self._reports_state = welcome.capabilities, welcome.level == "L3"
         self.name = welcome.implementation

@@ -11,8 +11,6 @@ from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.bugs.plan import PLAN
 from malachi_model.checker.bugs.repair_order import ORDER
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.results.open_bugs import bug_verdicts
-from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.explain.known_ids import describe_repair
 from malachi_model.checker.findings import reports as command
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
@@ -91,14 +89,3 @@ def test_a_bug_report_asks_for_its_changes_in_that_order():
 
         assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)
         assert_in_order(re.findall(rf"the repair `{NAME}`", before))
-
-
-def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
-    """A frontend that behaves as documented in every probing scenario has none of the repairs."""
-    documented = ProbeResults({each.scenario.id: "documented" for each in probes()})
-
-    lacking = [each.reason.partition("It lacks ")[2] for each in bug_verdicts(documented)]
-
-    assert max(each.count(",") for each in lacking) > 2
-    for each in lacking:
-        assert_in_order(each.split(", "))

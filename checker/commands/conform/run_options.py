@@ -11,7 +11,7 @@ from malachi_model.checker.conform.frontend.playing.configuration import (
     NAMES_ADAPTER,
     AdapterSpec,
 )
-from malachi_model.checker.conform.frontend.results.summary import Rerun
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.stages.options import ReportPaths, RunOptions, repeated_options
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.report_files import applied_configuration

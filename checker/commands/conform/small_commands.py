@@ -14,13 +14,16 @@ from malachi_model.checker.conform.frontend.formats.event_stream import read_eve
 from malachi_model.checker.conform.frontend.formats.terminal import ending_lines
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.playing.coverage import measure_coverage
-from malachi_model.checker.conform.frontend.results.diagnosis import earliest_catch as where_caught
+from malachi_model.checker.conform.frontend.results.caught_defects import (
+    earliest_catch as where_caught,
+)
+from malachi_model.checker.conform.frontend.results.claims import claim_in_words
 from malachi_model.checker.conform.frontend.results.known_failures import (
     read_known,
     today,
     unscoped_warning,
 )
-from malachi_model.checker.conform.frontend.results.summary import claim_in_words, shell_command
+from malachi_model.checker.conform.frontend.results.rerun import shell_command
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenarios,

@@ -12,7 +12,6 @@ from pathlib import Path
 
 from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.calls.calls import PROFILES
-from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY, OF_FRONTENDS
 from malachi_model.checker.conform.frontend.playing.accepted import (
     DEFAULT_FILE,
     Acceptance,
@@ -20,7 +19,7 @@ from malachi_model.checker.conform.frontend.playing.accepted import (
 )
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.results.known_failures import KnownFailure, read_known
-from malachi_model.checker.conform.frontend.results.summary import Rerun
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.release_scenarios import replays_for
@@ -40,7 +39,7 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
     todays_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
-from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
+from malachi_model.checker.conform.transport.messages import Level, Limits
 from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.rules.rules import Profile
@@ -85,17 +84,6 @@ class ConformSettings:
         return self.adapter.today.release if self.adapter.today else None
 
     @property
-    def required_repairs(self) -> frozenset[str]:
-        """The repairs that the user required and that change a frontend."""
-        visible = DEMANDED_TODAY if self.adapter.today else OF_FRONTENDS
-        return visible.intersection(self.repairs + self.adapter.fixed.repairs)
-
-    def imitated_repairs(self, welcome: Welcome) -> frozenset[str]:
-        """Return the repairs that only `fixed` asks for, and that this adapter cannot show."""
-        declared = self.required_repairs.difference(self.repairs)
-        return declared.intersection(welcome.capabilities.unseen)
-
-    @property
     def known_file(self) -> Path:
         """The file of the known failures and the accepted changes."""
         return self.known_path or (self.config.parent if self.config else Path()) / DEFAULT_FILE
@@ -137,9 +125,8 @@ class ConformSettings:
             needs_walks = needs_random_scenarios(self.only)
             drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
-            repair_probes = (
-                each.scenario for each in probes() if each.repair in self.required_repairs
-            )
+            shown = self.adapter.shown_repairs
+            repair_probes = (probe for probe in probes() if probe.repair in shown)
             stored = selected_walk_names() if self.walks else ()
             selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
             today = self.adapter.today
@@ -199,7 +186,7 @@ def load_known_failures(
     must_pass = {
         scenario for name in fixed.bugs + fixed.repairs for scenario in SHOWN_BY.get(name, ())
     }
-    must_pass.update(probe.scenario.id for probe in probes() if probe.repair in fixed.repairs)
+    must_pass.update(probe.id for probe in probes() if probe.repair in fixed.repairs)
     return tuple(
         entry for entry in known if must_pass.isdisjoint({entry.id, *(entry.scenarios or ())})
     )
@@ -237,7 +224,7 @@ def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenari
         *shipped_names(),
         *todays_scenarios(),
         *(one.id for one in replays_for(NEWEST)),
-        *(probe.scenario.id for probe in probes()),
+        *(probe.id for probe in probes()),
     }
     for one in known:
         for name in (one.id, *sorted(one.scenarios or ())):

@@ -36,11 +36,8 @@ from malachi_model.checker.conform.frontend.playing.configuration import (
 )
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results import known_failures
-from malachi_model.checker.conform.frontend.results.summary import (
-    Rerun,
-    claim_in_words,
-    claim_of_run,
-)
+from malachi_model.checker.conform.frontend.results.claims import claim_in_words, claim_of_run
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.plugin import CONFIG
@@ -194,9 +191,9 @@ class ScenarioPlayer:
             pytest.skip("topics are routed by another hash there")
         if needs_optional_call(welcome, scenario):
             pytest.skip("the adapter lacks a call of today's serving path")
-        if scenario.demanded & self.settings.imitated_repairs(welcome):
+        if scenario.repair in welcome.capabilities.unseen:
             pytest.skip("the adapter imitates the code that this repair changes")
-        if scenario.demanded - self.settings.required_repairs:
+        if scenario.repair and scenario.repair not in self.settings.adapter.shown_repairs:
             pytest.skip("this release has closed the bug for which the repair was declared")
         level = self.settings.level or welcome.level
         if not self._bench.acceptance.against:

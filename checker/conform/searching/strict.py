@@ -17,13 +17,12 @@ from malachi_model.checker.calls.wire_values import LoggedView, as_view
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Fork, Step
-from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.searching.frontend import ForeignFrontend
 from malachi_model.checker.conform.searching.process import Call, Process
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.rules.repairs import OF_PLANE, decide_command
+from malachi_model.checker.rules.repairs import decide_command
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
@@ -120,14 +119,13 @@ def first_mismatch(
 ) -> CallMismatch | None:
     """Return the first call of a replay that the specification does not allow, if any."""
     bench = process.bench
-    bench.protocol = replace(adapter.declared, repairs=frozenset())
+    bench.protocol = adapter.declared
     of_release = adapter.today.of_plane if adapter.today else frozenset[str]()
     scenarios = Scenarios(process, of_release.union(adapter.repairs))
-    demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)
     level = max(process.welcome.level, "L2")  # every adapter shows its requests
     found = {}
     for run in scenarios.covering([it.call for it in frontend.made]):
-        scenario = Scenario("", BACKEND, tuple(step for _, step in run), demanded=demanded)
+        scenario = Scenario("", BACKEND, tuple(step for _, step in run))
         mismatch = bench.play(scenario, scenario.steps, level).mismatch
         if mismatch and mismatch.step < len(run) and (call := run[mismatch.step][0]):
             found[call.number] = mismatch

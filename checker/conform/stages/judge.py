@@ -8,7 +8,7 @@ scenario that needs a call which the adapter lacks is `Untested`, and prevents a
 from collections.abc import Iterator
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
+from malachi_model.checker.conform.frontend.checking.variants import VISIBLE
 from malachi_model.checker.conform.frontend.formats.terminal import CHECKED, missing_calls_phrase
 from malachi_model.checker.conform.frontend.results.summary import CHANGED, HARM, Summary
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
@@ -137,13 +137,13 @@ def _parts_of_scopes(summary: Summary) -> Iterator[Untested]:
 
 def _untried_repairs(summary: Summary) -> Iterator[Untested]:
     """Yield the required repairs that are outside a frontend, or whose scenarios did not run."""
-    if outside := [repair for repair in summary.repairs if repair not in OF_FRONTENDS]:
+    if outside := [repair for repair in summary.repairs if repair not in VISIBLE]:
         name = f"{counted(len(outside), 'repair')} outside the frontend"
         yield Untested(name, "an adapter shows only a frontend", is_optional=True)
-    required = OF_FRONTENDS.intersection(summary.repairs)
+    required = VISIBLE.intersection(summary.repairs)
     if required and summary.is_whole:
         played = {each.result.scenario.id for each in summary.weighed}
-        probed = {probe.repair for probe in probes() if probe.scenario.id in played}
+        probed = {probe.repair for probe in probes() if probe.id in played}
         if unprobed := required - probed:
             name = f"the probes for {counted(len(unprobed), 'repair')}"
             yield Untested(name, "not selected", is_optional=True)
@@ -179,17 +179,10 @@ def _after_a_difference(summary: Summary) -> str:
             f"Your checkout has the version {summary.version}, for which we have the rules of"
             f" {fitting.version}. Choose those with `--protocol {fitting.version}`."
         )
-    if summary.to_declare:
+    if summary.undeclared:
         return (
-            f"Your frontend seems to have our fix of {listed(summary.to_declare)}. If you meant"
-            f" that, declare `{summary.fixed.with_entries(summary.to_declare).setting}`."
-        )
-    if bugs := summary.fixed.without_own_ways(summary.undeclared):
-        fixed = summary.fixed.with_entries(f"{bug}:A" for bug in bugs)
-        return (
-            f"A failed scenario passes with option A of {', and one with that of '.join(bugs)}. If"
-            f" you meant that, declare `{fixed.setting}`, and see `malachi-model findings"
-            f' {bugs[0]}` for what else it needs. For a fix of your own, write "{bugs[0]}:own".'
+            "Failed scenarios pass with fixes of ours. If you have made those, with all of their"
+            f" changes, declare `{summary.undeclared}`."
         )
     advice = "Repeat a failure with the command after `See it again:`."
     if summary.search.is_clean and all(cause.is_change for cause in summary.causes):

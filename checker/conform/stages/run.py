@@ -7,22 +7,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.conform.frontend.checking.mismatches import DIFFERENCES
 from malachi_model.checker.conform.frontend.formats import event_stream
 from malachi_model.checker.conform.frontend.playing import parallel
 from malachi_model.checker.conform.frontend.playing.configuration import is_file
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results import known_failures
+from malachi_model.checker.conform.frontend.results.causes import is_failure
 from malachi_model.checker.conform.frontend.results.fixed_bugs import unseen_fixes, unseen_rules
 from malachi_model.checker.conform.frontend.results.hashes import detect_wrong_hashes
 from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult, today
-from malachi_model.checker.conform.frontend.results.summary import (
-    SearchResults,
-    Summary,
-    is_failure,
-)
+from malachi_model.checker.conform.frontend.results.summary import SearchResults, Summary
 from malachi_model.checker.conform.frontend.results.undeclared_fixes import undeclared_fixes
-from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.stages.adapter_start import WelcomeError
 from malachi_model.checker.conform.stages.options import RunOptions
 from malachi_model.checker.conform.stages.select import Plan
@@ -70,19 +65,19 @@ def run(plan: Plan, search: Search) -> Results:
 
 
 def _compare_calls(plan: Plan, welcome: Welcome) -> Results:
-    asked, bench, name = plan.asked, plan.bench, welcome.implementation
+    asked, bench, scenarios = plan.asked, plan.bench, plan.scenarios
+    name = welcome.implementation
     stream = event_stream.Writer(asked.reports.events_path, name, plan.level)
     known = known_failures.index_entries(plan.inputs.known)
     found: dict[int, CheckedResult] = {}
     trouble: Trouble | None = None
     try:
-        scenarios = _with_demanded_repairs(plan, welcome)
         METER.announce(f"testing {name} in {counted(len(scenarios), 'scenario')}")
         METER.expect(dict.fromkeys(range(len(scenarios)), 1))
         with (
             METER.running(),
             asked.adapter.fixed.blaming_files(StartError, WorkerError),
-            closing(_played(plan, scenarios)) as results,
+            closing(_played(plan)) as results,
         ):
             for place, result in results:
                 found[place] = known_failures.compare_with_known(result, known, today())
@@ -107,9 +102,10 @@ def _compare_calls(plan: Plan, welcome: Welcome) -> Results:
     return Results(plan, summary, stream, trouble)
 
 
-def _played(plan: Plan, scenarios: Sequence[Scenario]) -> Generator[parallel.Placed]:
+def _played(plan: Plan) -> Generator[parallel.Placed]:
     """Play the scenarios, here or in workers, and yield the index and result of each."""
-    asked, bench, shrink = plan.asked, plan.bench, not plan.asked.no_shrink
+    asked, bench, scenarios = plan.asked, plan.bench, plan.scenarios
+    shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):
             yield place, run_scenario(bench, scenario, plan.level, shrink=shrink)
@@ -121,20 +117,6 @@ def _played(plan: Plan, scenarios: Sequence[Scenario]) -> Generator[parallel.Pla
     yield from parallel.run_in_workers(
         make, scenarios, plan.level, asked.jobs, bench.bad_endings, shrink=shrink
     )
-
-
-def _with_demanded_repairs(plan: Plan, welcome: Welcome) -> Sequence[Scenario]:
-    """Return the scenarios, each with the repairs that the tested frontend must follow in it.
-
-    If the frontend lacks a repair, only the scenario that tests for that repair fails. The other
-    scenarios do not require it.
-    """
-    if not (required := plan.asked.required_repairs):
-        return plan.scenarios
-    probed = {name for each in plan.scenarios for name in each.demanded}
-    lacking = {it for it in probed if not plan.bench.detect_repairs(plan.level).has_repair(it)}
-    lacking |= plan.asked.imitated_repairs(welcome)
-    return [replace(it, demanded=it.demanded | required - lacking) for it in plan.scenarios]
 
 
 def _summary_of(
@@ -177,17 +159,12 @@ def _summary_of(
 def _with_advice(summary: Summary, plan: Plan, welcome: Welcome) -> Summary:
     """Add what further short runs say about the results. They change none of those."""
     asked, bench, level = plan.asked, plan.bench, plan.level
-    is_listing = not asked.only and "pass" in summary.counts
-    is_working = any(each.result.outcome in DIFFERENCES for each in summary.weighed)
-    probed = bench.seeming_fixes(level) if is_listing or is_working else bench.found
     unexpected = [each.result for each in summary.weighed if not each.known]
     played = [result for result in unexpected if result.calls]
     return replace(
         summary,
-        probed=probed if is_listing else None,
-        detected=probed.required if probed else (),
         hashes=tuple(detect_wrong_hashes(bench, [each.result for each in summary.weighed], level)),
-        undeclared=undeclared_fixes(bench, unexpected, level),
+        undeclared=undeclared_fixes(asked.adapter, bench, unexpected, level),
         unseen=tuple(unseen_fixes(asked.adapter, welcome, played, level)),
         unmet=(*summary.unmet, *unseen_rules(asked.adapter, welcome)),
     )

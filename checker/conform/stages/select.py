@@ -118,8 +118,8 @@ def _plan_for(asked: RunOptions, bench: Bench, welcome: Welcome, inputs: Inputs)
         *(it for it in generated if name_matches(it.id, asked.only)),
     ]
     left_out = tuple(it.id for it in wanted if needs_missing_hash(welcome, it))
-    imitated = asked.imitated_repairs(welcome)
-    scenarios = [it for it in wanted if it.id not in left_out and not it.demanded & imitated]
+    imitated = welcome.capabilities.unseen
+    scenarios = [it for it in wanted if it.id not in left_out and it.repair not in imitated]
     # If only such scenarios were selected, the report has to say that they are unsupported.
     scenarios = [it for it in scenarios if not needs_optional_call(welcome, it)] or scenarios
     return Plan(

@@ -23,24 +23,6 @@ An effect is a command, an append, a read or a policy lookup.
 """
 
 
-class ExpectedMessage:
-    """The message that the harness expects next from the adapter."""
-
-    def __init__(self, message: Message, look_ahead: Callable[[], object] = lambda: None) -> None:
-        self.message = message
-        self.look_ahead = look_ahead
-        """A function that prepares later checks while the harness waits for the adapter."""
-
-    def line(self) -> bytes:
-        """Encode the expected message as a line of JSON."""
-        return to_json_line(self.message)
-
-
-DueFun = Callable[[], ExpectedMessage | None]
-"""A function that returns the message that the adapter should send next.
-
-The harness calls it while it waits for the adapter.
-"""
 Fault = Literal["error/exit", "error/timeout", "error/protocol"]
 
 
@@ -59,14 +41,8 @@ class StrayOutputError(ChannelError):
 class Channel(Protocol):
     """A connection to an adapter. The two sides alternate, with one message each."""
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
-        """Send a message, answer the adapter's requests, and return its final reply.
-
-        If the adapter sends exactly the expected message, that same object is returned, so the
-        caller need not decode it.
-        """
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
+        """Send a message, answer the adapter's requests, and return its final reply."""
 
     def close(self) -> None:
         """Close the channel and stop any process that was started for it."""
@@ -92,9 +68,7 @@ class InProcess:
         self._adapter = adapter
         self._effects = effects
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
         """Pass a message to the adapter, answer its requests, and return its reply."""
         asked = 0
 
@@ -105,7 +79,7 @@ class InProcess:
             if answer is None or asked > self._effects:
                 why = forbidden_request_message(asked, answer is not None)
                 raise ChannelError("error/protocol", why)
-            return answer(reuse_expected(effect, due))
+            return answer(effect)
 
         try:
             reply = self._adapter.handle(message, ask)
@@ -118,7 +92,7 @@ class InProcess:
             raise ChannelError("error/exit", reason) from error
         if reply is None:
             raise ChannelError("error/exit", "the adapter answered nothing")
-        return reuse_expected(reply, due)
+        return reply
 
     def close(self) -> None:
         """Do nothing: there is no process to stop."""
@@ -126,15 +100,6 @@ class InProcess:
     def stderr_tail(self) -> bytes:
         """Return no bytes: an in-process adapter has no standard error of its own."""
         return b""
-
-
-def reuse_expected(message: Message, due: DueFun | None) -> Message:
-    """Return the expected message object if it equals `message`, so that `is` can recognise it.
-
-    Otherwise return `message`. Note that Python treats 1 as equal to True.
-    """
-    expected = None if due is None else due()
-    return expected.message if expected is not None and expected.message == message else message
 
 
 def forbidden_request_message(asked: int, is_call: bool) -> str:
@@ -155,13 +120,11 @@ class RecordingChannel:
     channel: Channel
     lines: list[Line] = field(default_factory=list)
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
         """Send a message through the wrapped channel, and record it and all that follow."""
         self.lines.append((">", message))
         kept = None if answer is None else partial(self._record_answer, answer)
-        received = self.channel.exchange(message, kept, due)
+        received = self.channel.exchange(message, kept)
         self.lines.append(("<", received))
         return received
 

@@ -30,7 +30,6 @@ from malachi_model.checker.conform.transport import channel
 from malachi_model.checker.conform.transport.channel import (
     AnswerFun,
     ChannelError,
-    DueFun,
     StrayOutputError,
 )
 from malachi_model.checker.conform.transport.messages import BYE, Limits, Message
@@ -116,9 +115,7 @@ class Streams:
         """Describe how the adapter's process has ended; return None while it runs."""
         return None if self._child is None else describe_exit(self._child)
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
         """Send a message, answer the adapter's requests, and return its reply."""
         requests = 0
         while True:
@@ -128,7 +125,7 @@ class Streams:
                 raise ChannelError("error/protocol", f"sent unexpected output: {unexpected}")
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(to_json_line(message), deadline)
-            received = self._receive(deadline, None if due is None else due())
+            received = self._receive(deadline)
             # Only the first answer gets the longer timeout for starting.
             self._turn_ms = self._limits.turn_ms
             if received.get("type") != "effect":
@@ -168,25 +165,15 @@ class Streams:
         if time.monotonic() >= deadline:
             raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
-    def _receive(self, deadline: float, due: channel.ExpectedMessage | None) -> Message:
-        """Read the next message by the deadline, reusing `due.message` if the two are equal."""
-        expected = None
-        if due is not None:
-            # Use the time in which the adapter computes its answer.
-            expected = due.line()
-            due.look_ahead()
-            # The answer has usually arrived by now, so try to read before polling.
-            if not self._read_chunk():
-                raise self._exit_error()
+    def _receive(self, deadline: float) -> Message:
+        """Read the next message by the deadline."""
         searched = 0
         while True:
             newline = self._buffer.find(b"\n", searched)
             if newline >= 0:
                 line = bytes(self._buffer[: newline + 1])
                 del self._buffer[: newline + 1]
-                if due is None:
-                    return parse_message(line)
-                return due.message if line == expected else parse_expected(line, due)
+                return parse_message(line)
             searched = len(self._buffer)
             if searched > self._limits.line_bytes:
                 size = self._limits.line_bytes
@@ -270,16 +257,6 @@ LIKE_A_MESSAGE = re.compile(rb'\W{0,9}\{.*"(type|body)"')
 def ms_until(deadline: float) -> float:
     """Return the milliseconds left until a deadline, at least 0."""
     return max(0.0, (deadline - time.monotonic()) * MILLIS)
-
-
-def parse_expected(line: bytes, due: channel.ExpectedMessage) -> Message:
-    """Parse a line, and return the expected message object itself if the two are equal.
-
-    A line with booleans always gives a new object, because Python treats 1 as equal to True.
-    """
-    message = parse_message(line)
-    has_booleans = b"true" in line or b"false" in line
-    return due.message if not has_booleans and message == due.message else message
 
 
 def parse_message(line: bytes) -> Message:
@@ -396,12 +373,10 @@ class Program(Streams):
         """The id of the adapter's process; 0 if we have not started it."""
         return self._child.pid if self._child else 0
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
         """Send a message and return the reply. After an error, `close` skips the `bye`."""
         try:
-            return super().exchange(message, answer, due)
+            return super().exchange(message, answer)
         except ChannelError:
             self._farewell_ms = 0
             raise
@@ -497,12 +472,10 @@ class Socket(Program):
         self._address = address
         """The address that we connected to, for error messages; empty after a valid reply."""
 
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
+    def exchange(self, message: Message, answer: AnswerFun | None = None) -> Message:
         """Send a message and return the reply. The first reply must come from our adapter."""
         try:
-            received = super().exchange(message, answer, due)
+            received = super().exchange(message, answer)
         except ChannelError as error:
             if self._address and error.outcome == "error/protocol":
                 reason = f"what listens at {self._address} is no adapter: it {error}"

@@ -100,9 +100,6 @@ ONCE: Mapping[str, Codec[Any]] = MappingProxyType(
 )
 """The codec of each field of a state, with a cache: an unchanged value is encoded once."""
 _write = fields_writer({name: codec for name, codec in ONCE.items() if name != "view"}, "it.{}")
-TEXTS = tuple((name, memoize(to_json_bytes)) for name in PARTS)
-SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
-"""The JSON template of a frontend's state, with a placeholder for each field's value."""
 
 
 @memoize
@@ -111,10 +108,3 @@ def encode_state(frontend: Frontend) -> dict[str, Term]:
     found = _write(frontend)
     found["view"] = ONCE["view"].encode(merged(frontend.view))
     return found
-
-
-@memoize
-def encode_state_text(frontend: Frontend) -> bytes:
-    """Encode the state of a frontend as JSON text."""
-    terms = encode_state(frontend)
-    return SHAPE % tuple([text(terms[name]) for name, text in TEXTS])

@@ -17,7 +17,7 @@ from malachi_model.checker.commands.options import (
     seconds,
     size,
 )
-from malachi_model.checker.conform.frontend.results.summary import shell_command
+from malachi_model.checker.conform.frontend.results.rerun import shell_command
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_text
 from malachi_model.checker.support.output import complain

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.commands.options import split_command
-from malachi_model.checker.conform.frontend.results.summary import shell_command
+from malachi_model.checker.conform.frontend.results.rerun import shell_command
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Limits

@@ -293,7 +293,7 @@ def test_siblings_that_share_a_slice_of_ancestors_fail(filled_go_skeleton, level
     code = run(["conform", "run", *options, "--", "env", "ALIAS=1", str(filled_go_skeleton)])
 
     assert code == Exit.BROKEN
-    assert "  RNG-10: " in capsys.readouterr().out
+    assert "state.view.ranges" in capsys.readouterr().out
 
 
 def test_init_for_elixir_writes_the_adapter_of_a_checkout(

@@ -60,7 +60,7 @@ SMALL = {
 OLD_BUGS = {
     "consumers read unacknowledged records": (
         "today-a-record-is-not-acknowledged",
-        ("streams.ex", "[range], durable_end(", "[range], counter("),
+        ("streams.ex", "horizon(durable_end(", "horizon(counter("),
     ),
     "an active segment is read beyond the known end": (
         "today-a-store-is-ahead-of-the-counter",
@@ -194,14 +194,17 @@ def test_a_small_fix_that_is_not_declared_is_named_with_its_line(bug, expect):
 
 @pytest.mark.long_except("3")
 @pytest.mark.parametrize("step", FIX_ORDER[2:5], ids=lambda step: str(step.number))
-def test_a_step_that_is_not_declared_is_named_with_a_line_that_has_all_of_it(step, expect):
+def test_a_step_that_is_not_declared_passes_with_the_advised_line(step, expect):
     """These steps have option B of the leading bugs."""
     earlier = FIX_ORDER[step.number - 2].fixed
 
-    said = expect(Exit.BROKEN, "today-a-*", made=step.after, fixed=earlier)
+    own = [PLANNED[change] for change in step.changes if change in PLANNED]
+    written = ["today-a-plan-finds-*", *(name for name in own if not name.startswith("repair-"))]
+
+    said = expect(Exit.BROKEN, *written, made=step.after, fixed=earlier)
 
     entries = json.loads(re.search(r"(?s)fixed = (\[.*?\])", said)[1])
-    assert sorted(entries) == sorted(step.fixed)
+    expect(Exit.OK, *written, *own, made=step.after, fixed=entries)
 
 
 @pytest.mark.long
@@ -231,7 +234,7 @@ def test_the_fix_of_gap_before_empty_fails_if_it_reports_no_skip(expect):
 def test_an_old_bug_of_malachi_fails_when_it_is_put_back(bug, expect):
     scenario, edit = OLD_BUGS[bug]
 
-    assert "option A" not in expect(Exit.BROKEN, scenario, edits=[edit])
+    assert "declare `" not in expect(Exit.BROKEN, scenario, edits=[edit])
 
 
 SERVING_MISTAKES = {
@@ -299,7 +302,7 @@ def test_a_mistake_on_the_serving_path_fails_with_its_rule(mistake, expect):
 
     said = expect(Exit.BROKEN, scenario, edits=[("streams.ex", *edit)])
 
-    assert f"  {rule_id}: " in said
+    assert f" {rule_id}: " in said
 
 
 @pytest.mark.long_except("True")
@@ -324,7 +327,6 @@ def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(
     said = expect(Exit.OK, "walk-roll-0", edits=[("broker.ex", line, added)])
 
     unrun = said.partition("no scenario: ")[2].partition("\n")[0].split(", ")
-    # The probes call `commit_offset`, and they do not count.
     assert {"purge", "commit_offset"} <= {*unrun}
     assert {"open", "due_rolls", "owed_rolls"}.isdisjoint(unrun)
 

@@ -22,11 +22,11 @@ from malachi_model.checker.conform.frontend.results.known_failures import (
     matching_entry,
     read_known,
 )
-from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import selected_walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
-    faulty_broker_named,
     stall_before_empty,
 )
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
@@ -39,7 +39,6 @@ from tests.support.adapters.production_broker import newest
 
 TODAY = date(2027, 1, 1)
 GAP = BUGS["gap-before-empty"].scenarios
-MUTE = BUGS["mute-ancestor"].scenarios
 
 
 def paging(rule):
@@ -125,7 +124,7 @@ def test_the_report_has_one_cause_for_a_bug_and_names_it(gap):
 def test_a_list_that_was_written_without_the_walks_covers_the_bug_in_them(gap, tmp_path):
     """Known failures written from the bug's two scenarios tolerate the two walks too."""
     path = tmp_path / "known.toml"
-    path.write_text(known_failures_toml(weighed(gap[: len(GAP)]), {}, (), TODAY), "utf-8")
+    path.write_text(known_failures_toml(weighed(gap[: len(GAP)]), (), TODAY), "utf-8")
 
     assert [each.complaint for each in weighed(gap, read_known(path))] == [""] * len(gap)
 
@@ -137,7 +136,7 @@ def test_an_entry_with_the_own_cause_of_a_walk_still_covers_it(gap):
     rule_id, signature, rule = mismatch.own_key
     entry = KnownFailure("walk-history-1", signature, "a reason", "an issue", TODAY, rule_id, rule)
 
-    assert matching_entry(mismatch, index_entries([entry])) is entry
+    assert matching_entry(mismatch, entry.id, index_entries([entry])) is entry
 
 
 @pytest.mark.slow
@@ -163,13 +162,3 @@ def test_another_defect_in_the_state_of_a_bug_keeps_its_own_cause():
     # The mismatch looks like the bug, but this adapter passes the bug's own scenarios.
     assert result.mismatch.suspects == ("gap-before-empty",)
     assert (result.mismatch.bug, result.mismatch.key) == ("", result.mismatch.own_key)
-
-
-@pytest.mark.slow
-def test_a_defect_that_is_wider_than_a_bug_is_reported_as_that_defect():
-    # D30 serves any range whose end is unknown. The bug `mute-ancestor` concerns only ancestors.
-    scenarios = (*MUTE, "cross-an-unrecovered-range-serves-no-page")
-
-    (cause,) = causes_of(results_of(faulty_broker_named("D30").adapter(), scenarios))
-
-    assert (cause.mistake.name, len(cause.shown)) == ("D30", 3)

@@ -54,7 +54,6 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
 
     assert run([*few, "--write-known", str(path), *WRONG]) == Exit.BROKEN
     assert {each.clause for each in read_known(path)} == {"ROL-6"}
-    assert path.read_text().count("[[known]]") == 1, "both come of one mistake"
     path.write_text(path.read_text().replace('reason = "to be explained"', 'reason = "why"'))
     assert run([*every, "--write-known", str(path), *WRONG]) == Exit.OK
     assert {each.reason for each in read_known(path)} == {"why"}

@@ -68,38 +68,12 @@ def test_a_wrong_input_of_a_hash_is_one_cause(mistake, cause, capsys):
     assert cause.text in title
 
 
-@pytest.mark.parametrize(
-    ("mistakes", "level", "rules"),
-    [
-        (["X1"], "L3", ["RNG-12"]),
-        (["X2"], "L3", ["RNG-9"]),
-        (["X2"], "L1", ["RNG-9"]),
-        (["X2", "X3"], "L3", ["RNG-19", "RNG-9"]),
-    ],
-)
-def test_each_mistake_in_apply_is_one_cause_with_its_commands_rule(mistakes, level, rules, capsys):
-    scenarios = (
-        "reshape-an-old-*",
-        "roll-a-conflict-*",
-        "*-refusals-1",
-        "*-ranges-3",
-    )
+@pytest.mark.parametrize("change", ["M02", "X1"])
+def test_a_port_that_applies_its_splits_and_drops_a_merge_fails(change, capsys):
+    code = conform_port("--scenarios", SCENARIOS, "--only", "*halves*", changes=[change])
 
-    conform_port(*(f"--only={each}" for each in scenarios), changes=mistakes, level=level)
-
-    cited = re.findall(r"(?m)^\d+\. .*\n(?:.*\n)*? +([A-Z]{3}-\d+): ", capsys.readouterr().out)
-    assert sorted(cited) == rules
-
-
-def test_a_known_failure_that_names_the_rule_of_the_symptom_stays_known(tmp_path):
-    known, only = tmp_path / "known.toml", "--only=reshape-an-old-view-refuses-nothing"
-    conform_port(only, "--write-known", known, changes=["X2"])
-
-    assert 'clause = "RNG-43"' in known.read_text()
-    assert (
-        conform_port(only, "--only=reshape-two-*", "-x", "--known", known, changes=["X2"])
-        == Exit.OK
-    )
+    assert code == Exit.BROKEN
+    assert "merge_ranges: " in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("jobs", [1, 2])

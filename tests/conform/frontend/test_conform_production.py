@@ -9,18 +9,18 @@ from datetime import date
 import pytest
 
 from malachi_model.checker.calls.calls import PROFILES
-from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
 from malachi_model.checker.conform.frontend.formats.terminal import overview_lines
 from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
-from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
-from malachi_model.checker.conform.frontend.results.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results.known_failures import (
     compare_with_known,
     index_entries,
     known_failures_toml,
     read_known,
 )
-from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary, group_by_cause
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,
     shipped_scenarios,
@@ -75,28 +75,6 @@ def test_the_production_like_broker_fails_exactly_the_expected_scenarios(played)
 
 
 @pytest.mark.slow
-def test_each_defect_of_the_production_like_broker_is_reported_once(played, golden) -> None:
-    results = [
-        ScenarioResult(
-            scenario,
-            "pass" if one.mismatch is None else one.mismatch.outcome,
-            "L3",
-            0,
-            one.mismatch,
-        )
-        for scenario in shipped_scenarios()
-        if (one := played[scenario.id])
-    ]
-    weighed = [compare_with_known(each, {}, date(2027, 1, 1)) for each in results]
-
-    causes = group_by_cause(weighed, find_shared_defects(results, "L3"))
-
-    # The eight scenarios of `FAULTS` have four causes.
-    assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
-    golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
-
-
-@pytest.mark.slow
 def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     """The number of records in a request to a store (`effect.max`) is never a failure's cause."""
     mismatches = [each.mismatch for each in played.values() if each.mismatch is not None]
@@ -106,12 +84,7 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
 
 
 def test_each_counterexample_that_a_frontend_can_close_has_a_fix() -> None:
-    closable = {
-        name
-        for several in remedied_calls().values()
-        for each in several
-        for name in each.counterexamples
-    }
+    closable = {name for fix in trial_fixes() for name in fix.names}
     assert closable >= {"F1", "F2", "F6", "F12", "F22", "F23", "F28", "F49"}
     for name in closable:
         found = counterexample_named(name)
@@ -128,7 +101,7 @@ def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what
     bench, today, path = bench_of(newest()), date(2027, 1, 1), tmp_path / "known.toml"
     listed = [run_scenario(bench, shipped_scenario(each), "L3", shrink=False) for each in FAULTS]
     weighed = [compare_with_known(each, {}, today) for each in listed]
-    path.write_text(known_failures_toml(weighed, {}, (), today), "utf-8")
+    path.write_text(known_failures_toml(weighed, (), today), "utf-8")
     known = read_known(path)
 
     walked = (selected_walk(each) for each in selected_walk_names())

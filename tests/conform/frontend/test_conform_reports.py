@@ -32,12 +32,14 @@ from malachi_model.checker.conform.frontend.formats import (
 )
 from malachi_model.checker.conform.frontend.formats.terminal import missing_calls_phrase
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
+from malachi_model.checker.conform.frontend.results.claims import claim_in_words
 from malachi_model.checker.conform.frontend.results.known_failures import (
     CheckedResult,
     KnownFailure,
     compare_with_known,
 )
-from malachi_model.checker.conform.frontend.results.summary import Rerun, Summary, claim_in_words
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.stages.judge import judge
 from malachi_model.checker.conform.transport.channel import Line

@@ -173,12 +173,9 @@ def test_an_open_bug_permits_no_other_wrong_answer(conform):
     assert conform(frontend, only=SHOWN_BY["expired-fence"])[0] == Exit.BROKEN
 
 
-def test_a_fix_that_only_makes_a_free_choice_passes_and_is_named(conform):
+def test_a_fix_that_only_makes_a_free_choice_passes(conform):
     """A read may pass expired offsets in our way, which has no `gap-before-empty`."""
-    code, report = conform(malachi("gap-before-empty"), "--runs=0", "--profile=policy", only=())
-
-    assert code == Exit.OK
-    assert 'fixed = ["gap-before-empty"]' in report
+    assert conform(malachi("gap-before-empty"), only=SHOWN_BY["gap-before-empty"])[0] == Exit.OK
 
 
 @pytest.mark.long_except("stale-head")
@@ -192,31 +189,25 @@ def test_a_bug_that_is_gone_fails_until_the_advised_entry_declares_it(conform, b
     assert conform(malachi(bug), only=SHOWN_BY[bug], fixed=entries)[0] == Exit.OK
 
 
-@pytest.mark.long_except("expired-range")
-@pytest.mark.parametrize("fixed", FIX_ORDER[-1].fixed)
-def test_no_fix_makes_another_bug_seem_gone(conform, fixed):
-    code, report = conform(None, "--runs=0", "--profile=policy", only=(), fixed=[fixed])
-
-    assert code == Exit.OK
-    assert "add to `fixed`" not in report
-
-
 def test_an_undeclared_repair_is_named_and_excuses_nothing(conform):
     frontend = malachi("fetch-topic")
     only = ["today-the-log-refuses-split-range"]
 
     code, report = conform(frontend, only=only)
     assert code == Exit.BROKEN
-    assert re.search("add to `fixed`.*refused-command", report)
-    assert re.search(r'fixed = \[.*"refused-command"', report)
-    assert conform(frontend, only=only, fixed=["refused-command"])[0] == Exit.OK
+    entries = json.loads(re.search("Next: .*`fixed = (.*)`", report)[1])
+    assert read_fixes(entries, Path(), OLDEST).changes == {"fetch-topic"}
+    assert conform(frontend, only=only, fixed=entries)[0] == Exit.OK
 
 
 @pytest.mark.parametrize("others", [(), ("fetch-topic",)])
 def test_a_lost_replay_does_not_pass_for_an_undeclared_repair(conform, others):
     frontend = replace(malachi("no-replay", *others), refreshes=None)
 
-    assert conform(frontend, only=SHOWN_BY["no-replay"])[0] == Exit.BROKEN
+    code, report = conform(frontend, only=SHOWN_BY["no-replay"])
+
+    assert code == Exit.BROKEN
+    assert 'stale-replay"' not in report
 
 
 @pytest.mark.long
@@ -224,7 +215,7 @@ def test_a_lost_replay_does_not_pass_for_an_undeclared_repair(conform, others):
 def test_the_plan_is_named_when_it_is_made_but_not_declared(conform, number):
     code, report = conform(malachi(*FIX_ORDER[number - 1].after), "-x")
 
-    assert (code, "seems to have our fix" in report) == (Exit.BROKEN, True)
+    assert (code, "declare `fixed = " in report) == (Exit.BROKEN, True)
 
 
 @pytest.mark.long_except("expired-fence")
@@ -398,10 +389,8 @@ def test_a_failed_plan_may_undo_the_small_fix_of_the_counter(conform, protocol):
     assert any(undone)
 
 
-@pytest.mark.parametrize("protocol", ["today", "documented"])
-def test_a_fixed_bug_is_not_called_open(conform, protocol):
-    options = ("-v", "--runs=0", "--profile=policy")
-    code, report = conform(None, *options, only=(), fixed=["stale-end"], protocol=protocol)
+def test_a_fixed_bug_is_not_called_open(conform):
+    code, report = conform(None, "-v", only=["today-a-leader-changes"], fixed=["stale-end"])
 
     called_open = [line for line in report.splitlines() if re.search("open( bugs|:)", line)]
     assert code == Exit.OK

@@ -41,16 +41,6 @@ def test_a_pass_names_the_functions_and_rules_that_were_tested_and_the_others(tm
         assert "ROL-6" in (tmp_path / report).read_text("utf-8")
 
 
-@pytest.mark.slow
-def test_the_design_flaws_are_listed_only_on_request(capsys):
-    for options in ([], ["-v"]):
-        run(["conform", "run", "--reference", "--profile", "plan", "--runs", "0", *options])
-        said = capsys.readouterr().out
-
-        assert " open, " in line_of("design flaws", said)
-        assert ("expired-range" in said) == bool(options)
-
-
 @needs_node
 @pytest.mark.slow
 def test_a_pass_names_a_call_that_lists_in_another_order(capsys):

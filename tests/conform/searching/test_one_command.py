@@ -10,8 +10,6 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.results.open_bugs import todays_bug_lines
-from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.searching import bug_budgets, selection
 from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
@@ -286,14 +284,6 @@ def test_check_and_findings_respect_an_own_fix(capsys):
     assert "Not tested: mute-ancestor:own (`conform run` tests it)" in capsys.readouterr().out
     assert run(["findings"]) == Exit.OK
     assert "Fixed: mute-ancestor, in your own way." in capsys.readouterr().out
-
-
-def test_no_name_is_asked_for_that_is_declared():
-    found = ProbeResults({}, absent_bugs=("mute-ancestor", "stale-head"))
-
-    *_, asked = todays_bug_lines(found, ["mute-ancestor"], NEWEST, is_verbose=False)
-
-    assert asked.endswith("name them: stale-head")
 
 
 def test_a_fix_that_no_budget_shows_is_undecided(capsys):

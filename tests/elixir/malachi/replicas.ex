@@ -10,6 +10,9 @@ defmodule Malachi.Broker.Replicas do
   @doc "Returns a cached head after a refresh, given what the view lists for it."
   def refreshed(head, _listed), do: head
 
+  @doc "Returns where a range ends for consumers. The API document has no horizon."
+  def horizon(_durable, counter), do: counter
+
   @doc "Returns a read function that stops where a range ends in a consumer's snapshot."
   def bounded(read, view, range) do
     fn replica, {of, _} = id, from, most ->

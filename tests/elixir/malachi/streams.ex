@@ -130,7 +130,8 @@ defmodule Malachi.Broker.Streams do
   def consume_view(broker, {topic, _} = range) do
     metadata = Control.view(broker, topic)
     sources = [range | ancestors(broker, range)]
-    broker = put_in(broker.offsets[range], durable_end(broker, range))
+    last = Replicas.horizon(durable_end(broker, range), counter(broker, range))
+    broker = put_in(broker.offsets[range], last)
 
     %{
       broker: broker,

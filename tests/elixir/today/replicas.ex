@@ -11,6 +11,9 @@ defmodule Malachi.Broker.Replicas do
   def refreshed(head, %{replica_set: [_ | _] = listed}), do: %{head | replica_set: listed}
   def refreshed(head, _listed), do: head
 
+  @doc "[TDY-5] Returns where a range ends for consumers."
+  def horizon(durable, _counter), do: durable
+
   @doc "Returns the read function of a consumer's snapshot, whose end `fetch` already respects."
   def bounded(read, _view, _range), do: read
 

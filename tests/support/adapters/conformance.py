@@ -15,7 +15,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import CallMisma
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
-from malachi_model.checker.conform.frontend.results.summary import format_claim
+from malachi_model.checker.conform.frontend.results.claims import format_claim
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,

@@ -9,11 +9,9 @@ list in advance, so `orders` and `pages` take them from those messages.
 - A *view* is a frontend's cached copy of the control plane's metadata. In the mode `raft`, a
   frontend updates it by applying its own commands. A function `bring` replaces that update, and
   `authority` is the control plane's true state.
-- `Repairs` says which repairs and fixes the frontend has, and so which protocol it follows.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -25,7 +23,7 @@ from malachi_model.checker.calls.calls import (
     Forwarder,
     Run,
 )
-from malachi_model.checker.calls.environment import Backend, CommandAnswer, ReadEffect
+from malachi_model.checker.calls.environment import Backend, CommandAnswer
 from malachi_model.checker.calls.freedoms import alternative_sets
 from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.calls.serving_calls import (
@@ -36,20 +34,18 @@ from malachi_model.checker.calls.serving_calls import (
 from malachi_model.checker.calls.wire_values import as_transmitted
 from malachi_model.checker.conform.frontend.checking.todays_calls import FREE_READINGS
 from malachi_model.checker.conform.frontend.checking.trial_fixes import (
-    TrialFix,
     trial_fix_for,
     trial_fixes,
 )
 from malachi_model.checker.conform.frontend.checking.variants import (
-    NONE,
-    Repairs,
+    DOCUMENTED,
+    DeclaredProtocol,
     Variant,
     apply_to_view,
     call_variants,
 )
 from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.checker.rules.rules import Function, Rules
-from malachi_model.checker.support.values import grouped
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -145,27 +141,6 @@ def with_variant(
     return wrapped if bring is None else replace(wrapped, run=with_view_update(wrapped, bring))
 
 
-@dataclass(frozen=True, slots=True)
-class RemediedCall:
-    """A version of a call that includes the fix for one or more counterexamples."""
-
-    counterexamples: tuple[str, ...]
-    """The names of the counterexamples that this fix removes; one fix may remove several."""
-    operation: operations.Operation
-
-
-@cache
-def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
-    """Map each call to its versions that include one experimental fix."""
-    calls = grouped(
-        (op, RemediedCall(fix.names, _implementation(operation, (), (fix,), PLAIN)))
-        for fix in trial_fixes()
-        for op, operation in OPERATIONS.items()
-        if fix.changes(op)
-    )
-    return {op: tuple(versions) for op, versions in calls.items()}
-
-
 def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     """Return the call's function, with `bring` computing the view after commands in mode `raft`."""
 
@@ -190,8 +165,6 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     return run
 
 
-Reads = Sequence[ReadEffect]
-"""The read requests that the tested frontend sent to stores during one call."""
 Foresee = Callable[[CallInput, Frontend, Backend], Behaviour]
 """A function that predicts the behaviour of a call, given the frontend and the environment."""
 
@@ -209,26 +182,22 @@ def allowed_behaviours(
     state: PossibleState,
     backend: Backend,
     predict_call: Foresee,
-    repairs: Repairs = NONE,
-    reads: Reads = (),
+    protocol: DeclaredProtocol = DOCUMENTED,
 ) -> Iterator[Behaviour]:
     """Yield each allowed behaviour of a call: its effects, its reply and the new frontend.
 
-    The behaviour that follows all of the frontend's repairs comes first.
+    The behaviour of the reference comes first.
     """
     found: list[Behaviour] = []
 
     def may_have_wrong_view() -> bool:
-        return bool(repairs) or any(map(may_mislead_view, found[0].exchanges))
+        return bool(protocol) or any(map(may_mislead_view, found[0].exchanges))
 
-    for operation in allowed_operations(
-        call, state.front, backend, repairs, reads, may_have_wrong_view
-    ):
+    for operation in allowed_operations(call, state.front, backend, protocol, may_have_wrong_view):
         behaviour = predict_call(call._replace(operation=operation), state.front, backend)
-        # Behaviours that differ only in a repair's hidden fields count as one. The first is kept,
-        # because it has the most repairs, and so the most in those fields.
+        # Behaviours that differ only in a repair's hidden fields count as one. The first is kept.
         bare = behaviour
-        if repairs:
+        if protocol:
             bare = bare._replace(front=replace(bare.front, durable=NO_MARKS, closed=NO_MARKS))
         if all(behaviours_differ(bare, each) for each in found):
             found.append(bare)
@@ -245,11 +214,10 @@ def allowed_operations(
     call: CallInput,
     frontend: Frontend,
     backend: Backend,
-    repairs: Repairs,
-    reads: Reads = (),
+    protocol: DeclaredProtocol,
     may_have_wrong_view: Callable[[], bool] = lambda: True,
 ) -> Iterator[operations.Operation]:
-    """Yield each allowed implementation of a call, for a frontend with these repairs and fixes.
+    """Yield each allowed implementation of a call in a protocol.
 
     Those that make the reference's choices come first. After them, `may_have_wrong_view` is asked
     whether the fixes of views are worth trying.
@@ -257,44 +225,41 @@ def allowed_operations(
     op = call.operation.name
     if op in SERVING_CALLS:
         base = call._replace(operation=OPERATIONS[base_of(op)])
-        forms = allowed_operations(base, frontend, backend, repairs)
-        yield from (serving_operation(op, _todays_rules(repairs), one) for one in forms)
+        forms = allowed_operations(base, frontend, backend, protocol)
+        yield from (serving_operation(op, _todays_rules(protocol), one) for one in forms)
         return
-    repaired = call_variants(op, repairs, frontend, call.args, backend, reads)
-    variants = list(repaired) if repairs else [PLAIN]
-    required = repairs.trials or ()
-    yield from (_implementation(call.operation, (), required, variant) for variant in variants)
-    optional = trial_fixes() if repairs.trials is None else (trial_fix_for(WITHIN_A_FREEDOM),)
-    if repairs.today:
+    repaired = call_variants(op, protocol, frontend, call.args, backend)
+    variants = list(repaired) if protocol else [PLAIN]
+    yield from (_implementation(call.operation, (), variant) for variant in variants)
+    optional = trial_fixes() if protocol.has_any_trial_fix else (trial_fix_for(WITHIN_A_FREEDOM),)
+    if protocol.today:
         optional = ()
     for fix in optional:
         if fix.changes(op) and (not fix.is_of_views or may_have_wrong_view()):
             for variant in variants:
                 if fix.bring is None or variant.bring is None:
-                    yield _implementation(call.operation, (), (fix, *required), variant)
+                    yield _implementation(call.operation, fix.wrappers(op), variant, fix.bring)
     for readings in alternative_sets(op, frontend):
-        if repairs.today and not FREE_READINGS.issuperset(readings):
+        if protocol.today and not FREE_READINGS.issuperset(readings):
             continue
         for variant in variants:
-            yield _implementation(call.operation, readings, required, variant)
+            yield _implementation(call.operation, readings, variant)
 
 
 @cache
-def _todays_rules(repairs: Repairs) -> Rules:
-    assert repairs.today, "no other protocol has the calls of the serving path"
-    return repairs.today.rules(repairs.all_names, [fix.rules for fix in repairs.fixes])
+def _todays_rules(protocol: DeclaredProtocol) -> Rules:
+    assert protocol.today, "no other protocol has the calls of the serving path"
+    return protocol.today.rules(protocol.repairs, [fix.rules for fix in protocol.fixes])
 
 
 def _implementation(
     operation: operations.Operation,
-    readings: Sequence[Function],
-    fixes: Sequence[TrialFix],
+    inner: Sequence[Function],
     variant: Variant,
+    bring: Function | None = None,
 ) -> operations.Operation:
-    """Return a call wrapped in free choices, then in experimental fixes, and then in repairs."""
-    rules = [fix.rules[operation.name] for fix in fixes if operation.name in fix.rules]
-    bring = next((fix.bring for fix in fixes if fix.bring and fix.changes(operation.name)), None)
-    return with_variant(with_rules(operation, *readings, *rules), variant, bring)
+    """Return a call wrapped in free choices or an experimental fix, and then in repairs."""
+    return with_variant(with_rules(operation, *inner), variant, bring)
 
 
 def may_mislead_view(exchange: environment.RoundTrip) -> bool:

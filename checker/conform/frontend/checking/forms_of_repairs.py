@@ -30,10 +30,10 @@ from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import replies, vocabulary
 from malachi_model.spec.commands import Command, CommitOffset, SealSegment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, Eof, Planned, Produced, ReadReply, Refusal
+from malachi_model.spec.replies import CommandReply, Planned, Produced, ReadReply, Refusal
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Count, Offset, RangeId, Record, SegmentId, TopicName
+from malachi_model.spec.vocabulary import Count, RangeId, Record, SegmentId, TopicName
 
 # Views
 
@@ -331,55 +331,7 @@ def _reset_to_edge(frontend: Frontend, range_id: RangeId) -> Frontend:
     return replace(frontend, offsets=frontend.offsets.set(range_id, end))
 
 
-# Reads: Malachi's own horizon also moves with each seal, so a range of horizons is allowed
-
-
-def clamp_durable_ends(op: str, inner: Function, frontend: Frontend, *arguments: object) -> object:
-    """Run a call, then lower each range's acknowledged end to at most its next offset."""
-    after, reply = CALLS[op].split_result(frontend, inner(frontend, *arguments))
-    if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
-        marks = {
-            range_id: min(mark, after.offsets.get(range_id, Offset(0)))
-            for range_id, mark in after.durable.items()
-        }
-        after = replace(after, durable=Map(marks))
-    return CALLS[op].join_result(after, reply)
-
-
-def lowest_horizon(frontend: Frontend, range_id: RangeId) -> int:
-    """Return the offset below which a frontend must let consumers read a range.
-
-    It is the end of all records that are sealed or were acknowledged through this frontend.
-    """
-    listed = segments_of(metadata_of(frontend.view, range_id.topic), range_id)
-    mark = min(frontend.durable.get(range_id, 0), frontend.offsets.get(range_id, 0))
-    return max([mark, *(edge_of(each) or 0 for _, each in listed)])
-
-
-def read_to_own_horizon(
-    above: int,
-    read: Function,
-    frontend: Frontend,
-    range_id: RangeId,
-    *arguments: Any,  # noqa: ANN401 - the other arguments of `read`
-) -> object:
-    """[REP-6] Read a range, but only up to the offset `lowest_horizon` plus `above`.
-
-    `lowest_horizon` is the end of the records that are sealed or were acknowledged through this
-    frontend.
-    """
-    end = Offset(lowest_horizon(frontend, range_id) + above)
-
-    def read_below_horizon(
-        broker: vocabulary.Broker, segment_id: SegmentId, offset: Offset, most: Count
-    ) -> ReadReply:
-        """Read from a store; in the range `range_id`, only records below the horizon."""
-        left = min(most, end - offset) if segment_id.range_id == range_id else most
-        found: ReadReply = arguments[-1](broker, segment_id, offset, left) if left > 0 else Eof()
-        return found
-
-    seen = replace(frontend, offsets=frontend.offsets.set(range_id, end))
-    return read(seen, range_id, *arguments[:-1], read_below_horizon)
+# Reads
 
 
 def read_believing_empty_answers(

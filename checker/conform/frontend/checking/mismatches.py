@@ -32,9 +32,7 @@ from malachi_model.checker.support.differences import (
     shown,
 )
 from malachi_model.checker.support.inputs import shipped_toml
-from malachi_model.reference.vnodes import View
 from malachi_model.spec.clauses import clauses, sentence_of
-from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import Refusal
 
 Outcome = Literal[
@@ -79,15 +77,6 @@ class CauseKey(NamedTuple):
     rule: str
 
 
-class Applied(NamedTuple):
-    """The commands that a call had to apply to a view."""
-
-    view: View
-    commands: tuple[Command, ...]
-    is_log: bool = False
-    """Whether they are the control plane's log, from which the adapter builds a new view."""
-
-
 @dataclass(frozen=True, slots=True)
 class CallMismatch:
     """A mismatch: the first message that is not allowed, and the messages that were allowed."""
@@ -104,15 +93,8 @@ class CallMismatch:
     allowed: tuple[object, ...] = ()
     places: tuple[PathChange, ...] = ()
     """The differences between the observed value and the closest allowed one."""
-    rule_id_of_place: str = ""
-    """The rule that was first chosen from the call and the wrong field alone.
-
-    It is set only if `rule_id` was then replaced by a more specific rule.
-    """
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
-    near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
-    """The causes of similar failures (same call and field) that shrinking came across."""
     suspects: tuple[str, ...] = field(default=(), compare=False)
     """The known bugs of Malachi that would explain the mismatch."""
     bug: str = field(default="", compare=False)
@@ -123,11 +105,6 @@ class CallMismatch:
     """The key in comparison with all experimental fixes, which released lists of failures have."""
     earlier: CallMismatch | None = field(default=None, compare=False)
     """What had gone wrong before, in a request or a state that the run's level does not check."""
-    applied: Applied | None = field(default=None, compare=False)
-    command: str = field(default="", compare=False)
-    """The tag of the command that the frontend may have misapplied to its view."""
-    rule_id_of_symptom: str = ""
-    """If `rule_id` blames that command, the rule that it replaced, which known failures list."""
 
     @property
     def first(self) -> CallMismatch:
@@ -142,15 +119,7 @@ class CallMismatch:
     @property
     def own_key(self) -> CauseKey:
         """The key that this mismatch has if no known bug explains it."""
-        return CauseKey(self.rule_id_of_symptom or self.rule_id, self.signature, self.difference)
-
-    @property
-    def general_key(self) -> CauseKey:
-        """Like `key`, but with the rule chosen from the call and the wrong field alone.
-
-        Known failures that list no `scenarios` may use this key.
-        """
-        return self.own_key._replace(rule_id=self.rule_id_of_place or self.own_key.rule_id)
+        return CauseKey(self.rule_id, self.signature, self.difference)
 
     @property
     def crash_kind(self) -> str:
@@ -299,8 +268,6 @@ def summarise(mismatch: CallMismatch) -> str:
     """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
     path = first_diff_path(mismatch.places)
     call = mismatch.op or "the conversation"
-    if mismatch.rule_id_of_symptom:
-        return f"{call}: the view applies the command {mismatch.command} wrongly"
     # After an error such as a timeout, there are no two values to compare.
     if not mismatch.allowed:
         return f"{call}: {mismatch.outcome}, {mismatch.text}"

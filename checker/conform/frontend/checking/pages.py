@@ -28,7 +28,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     PredictionEffects,
     allowed_operations,
 )
-from malachi_model.checker.conform.frontend.checking.variants import Repairs
+from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
 from malachi_model.checker.invariants.projection import sources_of
 from malachi_model.checker.invariants.queries import as_cursor
 from malachi_model.checker.rules.rules import Function
@@ -72,13 +72,17 @@ class SeenPage(NamedTuple):
 def allowed_pages(
     call: CallInput,
     frontend: Frontend,
-    repairs: Repairs,
+    protocol: DeclaredProtocol,
     seen: SeenPage,
     reads: Sequence[StoreRead],
     new_stores: Callable[[], PredictionEffects],
 ) -> Iterator[Behaviour]:
     """Yield the allowed behaviours of a read call that made these reads, and ends as `seen`."""
-    if repairs.today and "REP-9" not in repairs.today.lacking and _gives_up_early(frontend, reads):
+    if (
+        protocol.today
+        and "REP-9" not in protocol.today.lacking
+        and _gives_up_early(frontend, reads)
+    ):
         return
     heard: set[tuple[SegmentId, Offset | None]] = set()
     for effect, answer, _ in reads:
@@ -91,11 +95,11 @@ def allowed_pages(
         lambda _, record: record in seen.records,
         None,
     )
-    effects, backend = [read.effect for read in reads], new_stores().backend
+    backend = new_stores().backend
     for is_taken in choices:
         rule = partial(RULES[call.operation.name], PageReader(seen, len(heard), is_taken))
         own = call._replace(operation=wrap_operation(call.operation, (rule,)))
-        for operation in allowed_operations(own, frontend, backend, repairs, effects):
+        for operation in allowed_operations(own, frontend, backend, protocol):
             with suppress(WrongEndError):
                 stores = new_stores()
                 behaviour = stores.behaviour(operation, *operation.run(frontend, call.args, stores))

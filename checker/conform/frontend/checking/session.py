@@ -29,7 +29,6 @@ from malachi_model.checker.calls.environment import Backend, Effect
 from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.calls.operations import wrap_operation
 from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
     WIRE_OPERATIONS,
 )
 from malachi_model.checker.calls.wire_values import codec_of
@@ -48,7 +47,7 @@ from malachi_model.checker.conform.frontend.checking.choices import consistent_b
 from malachi_model.checker.conform.frontend.checking.journals import Journal, JournalPast
 from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
-from malachi_model.checker.conform.frontend.checking.mismatches import Applied, CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.oracles import (
     OracleAnswers,
     Oracles,
@@ -67,32 +66,29 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     RunEnvironment,
     StateCheck,
     Step,
-    ViewOf,
 )
 from malachi_model.checker.conform.frontend.checking.turns import (
     CallChecker,
     check_message_id,
 )
 from malachi_model.checker.conform.frontend.checking.variants import (
+    COUNTS_MOVES,
+    DOCUMENTED,
     HORIZON,
-    NONE,
-    Repairs,
+    DeclaredProtocol,
     without_each_bug,
 )
 from malachi_model.checker.conform.frontend.checking.violations import with_specific_spec_rule
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
+from malachi_model.checker.conform.transport.channel import Channel, ChannelError
 from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError
 from malachi_model.checker.conform.transport.reported_state import (
     State,
-    encode_state,
-    encode_state_text,
 )
 from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.json_codecs.wire_codecs import Codec, Memoized
 from malachi_model.checker.support.differences import differences
-from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
@@ -141,15 +137,15 @@ class AdapterSession:
         begun: Backend,
         level: Level = "L3",
         knowledge: OracleAnswers | None = None,
-        repairs: Repairs = NONE,
+        protocol: DeclaredProtocol = DOCUMENTED,
         accepts: Accepts | None = None,
     ) -> None:
-        self._repairs = repairs
+        self._protocol = protocol
         self._accepts = accepts
         self._channel = channel
         self._welcome = welcome
         self._level = level
-        backend = with_plane_repairs(begun, repairs) if repairs.of_plane else begun
+        backend = with_plane_repairs(begun, protocol) if protocol.of_plane else begun
         self._environment = RunEnvironment(backend)
         self._sends_views_as_logs = welcome.capabilities.view == "log"
         self._replies_have_state = level == "L3" and welcome.capabilities.show
@@ -158,20 +154,20 @@ class AdapterSession:
         """The states in which each frontend may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
         """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
-        self._follows_refreshes = bool(repairs.today) and "no-replay" in repairs.all_names
+        self._follows_refreshes = bool(protocol.today) and "no-replay" in protocol.repairs
         self._refreshes: defaultdict[str, Refresh] = defaultdict(Refresh)
         self._journal_pasts: dict[str, JournalPast | None] = {}
         """None for a frontend that was loaded with its journal."""
         self._usual_reply: object = None
         """The reference's own reply to the latest call."""
         self._oracle_answers = {} if knowledge is None else knowledge
-        self._comparison = StateComparison(welcome.capabilities)
+        self._comparison = StateComparison(
+            welcome.capabilities,
+            hides_moves=bool(protocol.today) and COUNTS_MOVES in protocol.repairs,
+        )
         self._message_id = 0
-        self._next_step: Step | None = None
-        """The step after the one that is being played."""
         self._replies: dict[int, object] = {}
         self._step_index = 0
-        self._applied: Applied | None = None
         self.calls = 0
         self.changes: list[Change] = []
         """The calls that have differed in an accepted way."""
@@ -192,15 +188,12 @@ class AdapterSession:
             return mismatch
         for index, step in enumerate(steps):
             self._step_index = index
-            self._next_step = steps[index + 1] if index + 1 < len(steps) else None
-            if getattr(step, "op", "") != "metadata":  # That shows what the call before it did.
-                self._applied = None
             try:
                 mismatch = self._play_step(step)
             except (ChannelError, MalformedError) as error:
                 mismatch = channel_mismatch(error, step.op if isinstance(step, BrokerCall) else "")
             if mismatch is not None:
-                return replace(mismatch, step=index, replies=self._replies, applied=self._applied)
+                return replace(mismatch, step=index, replies=self._replies)
         mismatch = self.reset()
         return None if mismatch is None else replace(mismatch, step=len(steps))
 
@@ -237,7 +230,7 @@ class AdapterSession:
     def _play_step(self, step: Step) -> CallMismatch | None:
         """Play one step, and return its mismatch or None."""
         match step:
-            case BrokerCall(op="seed_counter") if HORIZON in self._repairs.all_names:
+            case BrokerCall(op="seed_counter") if HORIZON in self._protocol.repairs:
                 # With this repair, a server recovers only a majority's end, which is the mark too.
                 return self._play_call(replace(step, op="seed_range_state"))
             case BrokerCall():
@@ -307,11 +300,11 @@ class AdapterSession:
         )
         call = CallInput(operation, reference_args, step.faults, step.now)
         checker = self._new_call_checker(call, states, step.broker)
-        args = encoded(operation, adapter_args)
+        args = operation.encode(adapter_args)
         message = messages.call_message(
             self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state
         )
-        received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
+        received = self._channel.exchange(message, checker.answer_request)
         ended = self._finish_call(checker, received)
         self.calls += 1
         self._follow_refresh(step, states[0].front, checker)
@@ -319,7 +312,6 @@ class AdapterSession:
         if checker.has_made_other_choices():
             self.other_choices.add(step.op)
         self._note_open_bugs(call, states[0], checker)
-        self._note_applied(step, states[0].front, checker)
         self._environment.backend = checker.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
@@ -400,10 +392,7 @@ class AdapterSession:
             return mismatch.observed
         if self._replies_have_state and "state" in ending.received:
             return self._comparison.decode_state(ending.received["state"])
-        message = messages.snapshot_message(self._next_id(), ending.step.broker)
-        received = self._channel.exchange(message)
-        self._check_message(received, "state", "value")
-        return self._comparison.decode_state(received["value"])
+        return self._comparison.decode_state(self._snapshot(ending.step.broker))
 
     def _are_journals_alike(
         self, broker: str, front: Frontend, ours: object, theirs: object
@@ -411,14 +400,14 @@ class AdapterSession:
         """Return whether replaying a frontend's journal does what replaying ours does."""
         past, backend = self._journal_pasts.get(broker), self._environment.backend
         # With `no-replay` a refresh uses the journal in another way, which `Refresh` follows.
-        if past is None or "no-replay" in self._repairs.all_names:
+        if past is None or "no-replay" in self._protocol.repairs:
             return False
 
         def replay(view: View, journal: Journal) -> View:
             call = CallInput(WIRE_OPERATIONS["replay_journal"], {"commands": journal}, (), EPOCH)
             state = PossibleState(replace(front, view=view))
             return next(
-                allowed_behaviours(call, state, backend, predict_once, self._repairs)
+                allowed_behaviours(call, state, backend, predict_once, self._protocol)
             ).front.view
 
         are_on = isinstance(ours, tuple) and isinstance(theirs, tuple)
@@ -426,23 +415,12 @@ class AdapterSession:
             cast("Journal", ours), cast("Journal", theirs), front.view, replay
         )
 
-    def _note_applied(self, step: BrokerCall, before: Frontend, checker: CallChecker) -> None:
-        """Note the commands that a finished call had to apply to a view."""
-        commands = step.args["commands"] if step.op == "replay_journal" else checker.applied
-        if commands:
-            self._applied = Applied(before.view, tuple(commands))
-        elif self._sends_views_as_logs and checker.usual.front.view is not before.view:
-            log = checker.backend.as_log
-            if log.commands:
-                empty = vnodes.sharded((vnode, token) for token, vnode in log.ring)
-                self._applied = Applied(empty, tuple(one for one, _ in log.commands), is_log=True)
-
     def _note_open_bugs(self, call: CallInput, before: PossibleState, checker: CallChecker) -> None:
         """Note each open bug without which a finished call would have ended otherwise."""
         usual, backend = checker.usual, self._environment.backend
-        if not self._repairs.today or usual.reply not in checker.replies:
+        if not self._protocol.today or usual.reply not in checker.replies:
             return
-        for bug, fixed in without_each_bug(call.operation.name, self._repairs).items():
+        for bug, fixed in without_each_bug(call.operation.name, self._protocol).items():
             with suppress(UnaskedError):
                 right = next(allowed_behaviours(call, before, backend, predict_once, fixed))
                 if (right.reply, right.front) != (usual.reply, usual.front):
@@ -478,17 +456,17 @@ class AdapterSession:
         The adapter is first asked for the key positions and broker rankings that the reference
         needs.
         """
-        backend, repairs = self._environment.backend, self._repairs
+        backend, protocol = self._environment.backend, self._protocol
         self._oracles.ask = self._ask_position_or_rank
         try:
             behaviours: list[Behaviour] = []
             predict = self._oracles.predict
             for state in states:
-                allowed = allowed_behaviours(call, state, backend, predict, repairs)
+                allowed = allowed_behaviours(call, state, backend, predict, protocol)
                 behaviours += consistent_behaviours(allowed, call, state, backend, predict)
             if self._follows_refreshes:
                 behaviours = self._keeping_newer_topics(behaviours, call, states, broker)
-            if call.operation.name == UNLEARNED.name and not repairs.today:
+            if call.operation.name == UNLEARNED.name and not protocol.today:
                 behaviours += self._unknown_end_behaviours(call, states, broker)
             if self._welcome.capabilities.placement == "oracle":
                 for state in states:
@@ -504,8 +482,7 @@ class AdapterSession:
             self._next_id(),
             self._sends_views_as_logs,
             self._replies_have_state,
-            partial(self._expected_reply, broker),
-            repairs,
+            protocol,
             goes_on=self._accepts is not None,
         )
 
@@ -514,15 +491,13 @@ class AdapterSession:
     ) -> list[Behaviour]:
         """Add the ways in which a refresh may keep a topic, and remove those that lose one."""
         op, refresh = call.operation.name, self._refreshes[broker]
-        backend, repairs = self._environment.backend, self._repairs
+        backend, protocol = self._environment.backend, self._protocol
         found = list(usual)
         for state in states:
             for keep in refresh.ways_to_keep(op, call.args, state.front):
-                wrappers = (*repairs.forms_of(op, repairs.all_names)[0], keep)
+                wrappers = (*protocol.forms_of(op, protocol.repairs)[0], keep)
                 keeping = call._replace(operation=wrap_operation(call.operation, wrappers))
                 found.append(predict_once(keeping, state.front, backend))
-        if "no-replay" in repairs.optional:
-            return found
         return [one for one in found if not refresh.loses_topic(op, call.args, one.front, backend)]
 
     def _ask_for_all_rankings(self, call: CallInput, frontend: Frontend) -> None:
@@ -534,7 +509,7 @@ class AdapterSession:
         for view in (frontend.view, backend.authority):
             state = PossibleState(replace(frontend, view=view))
             for alone in parts.values():
-                list(allowed_behaviours(alone, state, backend, predict_once, self._repairs))
+                list(allowed_behaviours(alone, state, backend, predict_once, self._protocol))
 
     def _reordered_behaviours(
         self,
@@ -547,7 +522,7 @@ class AdapterSession:
         backend = self._environment.backend
         for state in states:
             for ordered in reordered_calls(call, state.front, backend, requests, reply):
-                allowed = allowed_behaviours(ordered, state, backend, predict_once, self._repairs)
+                allowed = allowed_behaviours(ordered, state, backend, predict_once, self._protocol)
                 with suppress(UnaskedError):
                     yield from (each._replace(choices=state.choices) for each in allowed)
 
@@ -569,39 +544,6 @@ class AdapterSession:
             if call.args["range"] in each.front.offsets
         ]
 
-    def _expected_reply(
-        self, broker: str, reply: Message, frontend: Frontend, backend: Backend
-    ) -> ExpectedMessage | None:
-        """Return the expected reply, with any requested state; None if that cannot be predicted."""
-        if self._level == "L3" and not self._replies_have_state:
-            # A snapshot comes next, so encode the expected state while waiting.
-            return ExpectedMessage(reply, partial(encode_state_text, frontend))
-        look_ahead = partial(self._precompute_next_call, broker, frontend, backend)
-        if frontend is self._oracles.blank:
-            # `open` is refused, so an earlier frontend of this name stays as it was.
-            before = self.possible_frontends(broker)
-            shown = before[0] if before else None
-        else:
-            shown = frontend
-        if shown is None or not self._replies_have_state:
-            return ExpectedMessage(reply, look_ahead)
-        return self._comparison.expected_message(reply, "state", shown, look_ahead)
-
-    def _precompute_next_call(self, broker: str, frontend: Frontend, backend: Backend) -> None:
-        """Precompute the next call on the reference while the adapter is still working."""
-        step = self._next_step
-        if not isinstance(step, BrokerCall) or step.op in {"open", *SERVING_CALLS}:
-            return
-        if isinstance(step.args.get("view"), ViewOf):
-            return  # it waits for a view of the control plane
-        frontends = (frontend,) if step.broker == broker else self.possible_frontends(step.broker)
-        operation = self._comparison.mask_operation(WIRE_OPERATIONS[step.op])
-        call = CallInput(operation, step.args, step.faults, step.now)
-        for each in frontends:
-            with suppress(UnaskedError):
-                self._oracles.predict(call, each, backend)
-        encoded(call.operation, step.args)
-
     def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
         """Ask the adapter for a key's position, or for its order of brokers for a segment."""
         if isinstance(question, SegmentId):
@@ -622,21 +564,17 @@ class AdapterSession:
         self._check_message(received, "reply", "value")
         return received["value"]
 
+    def _snapshot(self, broker: str) -> Term:
+        """Ask the adapter for a frontend's state. Raises MalformedError."""
+        received = self._channel.exchange(messages.snapshot_message(self._next_id(), broker))
+        self._check_message(received, "state", "value")
+        return received["value"]
+
     def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
         """At level L3, request a frontend's state and return a mismatch if it is wrong."""
-        frontends = self.possible_frontends(broker)
-        if self._level != "L3" or not frontends:
+        if self._level != "L3" or not self.possible_frontends(broker):
             return None
-        message = messages.snapshot_message(self._next_id(), broker)
-        look_ahead = partial(
-            self._precompute_next_call, broker, frontends[0], self._environment.backend
-        )
-        before: Message = {"type": "state", "id": self._message_id}
-        expected = self._comparison.expected_message(before, "value", frontends[0], look_ahead)
-        received = self._channel.exchange(message, None, lambda: expected)
-        if expected is None or received is not expected.message:
-            self._check_message(received, "state", "value")
-        return self._judge_reported_state(broker, op, received["value"])
+        return self._judge_reported_state(broker, op, self._snapshot(broker))
 
     def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
         """Check the state in a reply, which must have one exactly if the frontend is open."""
@@ -649,10 +587,6 @@ class AdapterSession:
     def _judge_reported_state(self, broker: str, op: str, term: Term) -> CallMismatch | None:
         """Keep the reference states that match the reported one; return a mismatch if none do."""
         states = self._possible_states[broker]
-        if term is encode_state(states[0].front):
-            # The channel has returned the predicted message itself, so the state is right.
-            self._possible_states[broker] = states[:1]
-            return None
         observed = self._comparison.decode_state(term)
         allowed = tuple(self._comparison.visible_state(state.front) for state in states)
         if fitting := tuple(compress(states, (visible == observed for visible in allowed))):
@@ -671,13 +605,9 @@ class AdapterSession:
 
 
 @Memoized
-def with_plane_repairs(backend: Backend, repairs: Repairs) -> Backend:
+def with_plane_repairs(backend: Backend, protocol: DeclaredProtocol) -> Backend:
     """Return the simulated environment with these repairs applied to its control plane."""
-    return replace(backend, repairs=repairs.of_plane)
-
-
-encoded: Memoized[dict[str, Term]] = Memoized(lambda operation, args: operation.encode(args))
-"""Encodes the arguments of a call for the wire, with caching."""
+    return replace(backend, repairs=protocol.of_plane)
 
 
 def channel_mismatch(error: ChannelError | MalformedError, op: str = "") -> CallMismatch:

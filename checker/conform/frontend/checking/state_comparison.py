@@ -5,16 +5,14 @@ An adapter may declare fields as *opaque*, which means that it cannot report the
 segment's `opened_at` becomes None.
 """
 
-from collections.abc import Callable
 from dataclasses import fields, replace
 
 from malachi_model.checker.calls.operations import Operation
 from malachi_model.checker.calls.recorded_calls import metadata_of_vnode
 from malachi_model.checker.conform.transport import reported_state
-from malachi_model.checker.conform.transport.channel import ExpectedMessage
-from malachi_model.checker.conform.transport.messages import Capabilities, Message
-from malachi_model.checker.conform.transport.reported_state import PARTS, State, encode_state_text
-from malachi_model.checker.json_codecs.terms import Term, to_json_bytes
+from malachi_model.checker.conform.transport.messages import Capabilities
+from malachi_model.checker.conform.transport.reported_state import PARTS, State
+from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
@@ -22,22 +20,7 @@ from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
 from malachi_model.reference.vnodes import View, route
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-
-
-class ExpectedState(ExpectedMessage):
-    """An expected message with a frontend's state: a snapshot, or a reply that includes it."""
-
-    def __init__(
-        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
-    ) -> None:
-        super().__init__({**before, name: reported_state.encode_state(frontend)}, look_ahead)
-        self._before, self._name, self._front = before, name, frontend
-
-    def line(self) -> bytes:
-        """Encode the message as a JSON line, using the cached encoding of the state."""
-        # Cut off the closing brace, and append the state as the last field.
-        before, text = to_json_bytes(self._before)[:-1], encode_state_text(self._front)
-        return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
+from malachi_model.spec.vocabulary import Segment
 
 
 def _differing(one: State | Metadata, other: State | Metadata) -> list[str]:
@@ -58,8 +41,10 @@ def _with_metadata(view: View, merged: Metadata, names: list[str]) -> View:
 class StateComparison:
     """Compares a frontend's state with the reference's, except for fields that it cannot report."""
 
-    def __init__(self, capabilities: Capabilities) -> None:
+    def __init__(self, capabilities: Capabilities, *, hides_moves: bool = False) -> None:
         opaque = set(capabilities.opaque)
+        if hides_moves:
+            opaque.add("moves")
         if capabilities.clock == "opaque":
             opaque.add("opened_at")
         self._hidden = {name: None for name in PARTS if name in opaque}
@@ -68,15 +53,6 @@ class StateComparison:
         self._masked_operations: Memoized[Operation] = Memoized(
             lambda one: replace(one, settle=self._mask_reply)
         )
-
-    def expected_message(
-        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
-    ) -> ExpectedState | None:
-        """Return the message `before` with a frontend's expected state added as field `name`.
-
-        Return None if the adapter cannot report some part of its state.
-        """
-        return None if self._opaque else ExpectedState(before, name, frontend, look_ahead)
 
     def visible_state(self, frontend: Frontend) -> State:
         """Return a frontend's state without the fields that the adapter cannot report."""
@@ -142,4 +118,11 @@ class StateComparison:
                 (one, replace(segment, opened_at=None)) for one, segment in view.segments.items()
             )
             view = replace(view, segments=Map(segments))
+        if "moves" in self._opaque:
+            names = [field.name for field in fields(Segment)]
+            plain = {
+                one: Segment(*(getattr(segment, name) for name in names))
+                for one, segment in view.segments.items()
+            }
+            view = replace(view, segments=Map(plain))
         return view

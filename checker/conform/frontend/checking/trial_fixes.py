@@ -1,7 +1,7 @@
 """The experimental fixes that a frontend can make alone, arranged by the calls that they change.
 
 Each counterexample of a known bug has such a fix, its `remedy`. For example, that of F52 raises the
-next segment number in `record_seal`. A frontend may have one without declaring it.
+next segment number in `record_seal`. A call in a log may follow any of them.
 """
 
 from collections.abc import Mapping
@@ -29,6 +29,10 @@ class TrialFix:
     """The function that computes the view after a command, if the fix changes only that."""
     is_of_views: bool = False
     """Whether the fix matters only after a refused command, a split or a merge."""
+
+    def wrappers(self, op: str) -> tuple[Function, ...]:
+        """Return what the fix puts around a call."""
+        return (self.rules[op],) if op in self.rules else ()
 
     def changes(self, op: str) -> bool:
         """Return whether the fix can change this call."""

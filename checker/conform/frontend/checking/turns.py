@@ -8,15 +8,10 @@ rules out the behaviours that would have sent another.
 For example, a produce may append to range 1 and then to range 2, or the other way round. If the
 adapter begins with range 2, only the second behaviour is left. If it then replies without another
 append, none is left, and that is a mismatch.
-
-The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
-also the frontend's requests, and L3 also its state. For speed, the next message is predicted. If it
-arrives, the channel returns the predicted object itself, so `is` recognises it without decoding.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any, NamedTuple
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import Kind
@@ -42,13 +37,11 @@ from malachi_model.checker.conform.frontend.checking.pages import (
     allowed_pages,
     is_read_allowed,
 )
-from malachi_model.checker.conform.frontend.checking.variants import Repairs
+from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.conform.transport.channel import ChannelError, ExpectedMessage
+from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import (
     answer_message,
-    effect_message,
-    reply_message,
 )
 from malachi_model.checker.json_codecs.terms import MalformedError, describe, text
 from malachi_model.reference.frontend import Frontend
@@ -56,23 +49,10 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import LISTS, READS, is_documented
 from malachi_model.spec.replies import Created, Failed, Ok, ReadReply
 
-LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMessage | None]
-"""A function that builds the message with which the adapter should end a call.
-
-It takes the expected reply and the resulting state. It returns None if the message cannot be
-predicted.
-"""
 Reorder = Callable[[Sequence[Effect], object], Iterator[Behaviour]]
 """A function that yields a call's behaviours in the order of some requests, and a reply or None."""
 OVER = Failed("the run is over")
 """The error with which every request of the adapter is answered after the first mismatch."""
-
-
-class Prediction(NamedTuple):
-    """A message that the adapter should send, and the effect or the reply that it encodes."""
-
-    message: messages.Message
-    content: object
 
 
 class CallChecker:
@@ -91,12 +71,11 @@ class CallChecker:
         number: int,
         is_logged: bool,
         is_shown: bool,
-        last: LastFun,
-        repairs: Repairs,
+        protocol: DeclaredProtocol,
         *,
         goes_on: bool = False,
     ) -> None:
-        self._repairs = repairs
+        self._protocol = protocol
         self._goes_on = goes_on
         """Whether a call that differs is played to its end, since the user may accept that."""
         self._call = asked
@@ -106,7 +85,6 @@ class CallChecker:
         self._is_logged = is_logged
         self._is_shown = is_shown
         """Whether the reply may include a state, which the session checks."""
-        self._build_last_message = last
         self._candidates = behaviours
         """The allowed behaviours that match all messages so far."""
         self._before_read = {id(each.front): each for each in behaviours}.values()
@@ -118,8 +96,6 @@ class CallChecker:
         self._reorder = reorder
         self.requests: list[Effect] = []
         self._faults = environment.FaultSchedule(asked.faults)
-        self._prediction: Prediction | None = None
-        """The message that the adapter should send next, and its decoded content."""
         self._accepts_any_request = False
         """Whether the adapter's commands, appends and reads are answered without a check.
 
@@ -131,37 +107,12 @@ class CallChecker:
         """Whether the arguments have their documented types; if not, any reply is allowed."""
         self.accepted = list[Command]()
         """The commands that were answered with success."""
-        self.applied = list[Command]()
-        """The commands that the frontend was told to apply to its view."""
         self.mismatch: CallMismatch | None = None
         self.replies: tuple[object, ...] = ()
         """A tuple of the frontend's decoded reply; empty after a crash or an earlier mismatch."""
 
-    def expected_message(self) -> ExpectedMessage | None:
-        """Predict, remember and return the adapter's next message; None if it is unknown.
-
-        It is taken from the first allowed behaviour that matches the messages so far.
-        """
-        if self.mismatch is not None:
-            return None
-        behaviour, index = self._candidates[0], len(self.requests)
-        if index < len(behaviour.exchanges) and not self._accepts_any_request:
-            asked = behaviour.exchanges[index].effect
-            message = effect_message(
-                index + 1, self._call_id, environment.KINDS[type(asked)], asked
-            )
-            self._prediction = Prediction(message, asked)
-            return ExpectedMessage(message)
-        message = reply_message(self._call_id, self._call.operation.reply.encode(behaviour.reply))
-        last = self._build_last_message(message, behaviour.front, self.backend)
-        self._prediction = None if last is None else Prediction(last.message, behaviour.reply)
-        return last
-
     def _read_effect(self, message: messages.Message) -> tuple[Kind, Effect]:
         """Validate an adapter's request, such as a read; return its kind and its content."""
-        if self._prediction is not None and message is self._prediction.message:
-            asked: Any = self._prediction.content
-            return environment.KINDS[type(asked)], asked
         if messages.type_of(message) != "effect":
             reason = f"said {messages.type_of(message)[:60]} instead of an effect"
             raise ChannelError("error/protocol", reason)
@@ -186,11 +137,9 @@ class CallChecker:
             return messages.answer_fetch(message, backend, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
         answer = self._with_logged_view(self._answer_to(kind, asked))
-        if isinstance(answer, CommandAnswer) and isinstance(asked, environment.CommandEffect):
-            if isinstance(answer.reply, Ok | Created):
-                self.accepted.append(asked.command)
-            if answer.view == "apply":
-                self.applied.append(asked.command)
+        is_accepted = isinstance(answer, CommandAnswer) and isinstance(answer.reply, Ok | Created)
+        if is_accepted and isinstance(asked, environment.CommandEffect):
+            self.accepted.append(asked.command)
         return answer_message(message["id"], environment.ANSWERS[kind].encode(answer))
 
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
@@ -271,11 +220,7 @@ class CallChecker:
     def _sending(self, effect: Effect) -> list[Behaviour]:
         """Return the candidates whose next message is this request."""
         index = len(self.requests)
-        return [
-            each
-            for each in self._candidates
-            if (due := predicted_message(each, index)) is effect or due == effect
-        ]
+        return [each for each in self._candidates if predicted_message(each, index) == effect]
 
     def _narrow(self, matching: list[Behaviour]) -> bool:
         """Keep only these behaviours, unless there are none. Return whether there are any."""
@@ -301,12 +246,7 @@ class CallChecker:
         If the message is not allowed, the mismatch is recorded in `mismatch`. No state is left if
         the specification guarantees nothing for this call.
         """
-        if self._prediction is not None and message is self._prediction.message:
-            self.replies = (self._prediction.content,)
-            if len(self._candidates) > 1:
-                self._check_reply(self._candidates[0].reply)
-        else:
-            self._check_last_message(message)
+        self._check_last_message(message)
         states = tuple(PossibleState(state.front, state.choices) for state in self._candidates)
         if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
@@ -327,7 +267,7 @@ class CallChecker:
         return self._has_own_order or self.usual.reply not in self.replies or usual != self.requests
 
     def _check_last_message(self, message: messages.Message) -> None:
-        """Decode and check a reply or a crash that differs from the predicted message."""
+        """Decode and check a reply or a crash."""
         kind = messages.type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} instead of a reply")
@@ -402,7 +342,7 @@ class CallChecker:
         stores = partial(ReplayingStores, self.backend, reads)
 
         def explains(frontend: Frontend) -> bool:
-            pages = allowed_pages(self._call, frontend, self._repairs, seen, reads, stores)
+            pages = allowed_pages(self._call, frontend, self._protocol, seen, reads, stores)
             return any(page.reply == observed for page in pages)
 
         return self._narrow([state for state in self._before_read if explains(state.front)])

@@ -1,14 +1,12 @@
-"""Builds the variants of a call: the ways in which a frontend with repairs may execute it.
+"""The protocol that a frontend has to follow, and the forms that each call may take in it.
 
-A repair is a wrapper around the call, so it combines with a fix, a seeded defect, or a choice
-that the specification leaves open.
-
-A *repair* is one of our fixes for the known bugs of Malachi's protocol. A user's frontend may have
-only some repairs, and may implement them differently. For example, it may fetch a command's topic,
-or that topic's whole vnode.
+A *repair* is one of our fixes for the known bugs of Malachi's protocol. It is a wrapper around the
+call, so it combines with a fix, a seeded defect, or a choice that the specification leaves open.
+A frontend must have exactly the declared repairs, but may implement them in another form. For
+example, it may fetch a command's topic, or that topic's whole vnode.
 
 - `FETCH` updates the frontend's view (its cached metadata) from the control plane after a command.
-- `HORIZON` stops reads at the high-water mark, and `STEADY` keeps that mark from falling.
+- `HORIZON` stops reads at the high-water mark.
 - `AT_EDGE` opens a new segment at the end of the last sealed one.
 - `PAST_CLOSED` avoids a segment that has refused a batch.
 """
@@ -21,17 +19,15 @@ from typing import NamedTuple, cast
 
 from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.calls.calls import CALLS, Arguments
-from malachi_model.checker.calls.environment import Backend, ReadEffect
+from malachi_model.checker.calls.environment import Backend
 from malachi_model.checker.calls.operations import ALIKE, Operation, wrap_operation
 from malachi_model.checker.calls.wire_values import as_view
 from malachi_model.checker.conform.frontend.checking import forms_of_repairs as forms
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
-from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix
 from malachi_model.checker.invariants.projection import sources_of
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.rules.repairs import OF_PLANE, decide_command
 from malachi_model.checker.rules.rules import Function
-from malachi_model.reference import repairs as reference
 from malachi_model.reference import today, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.local_fixes import LOCAL_FIXES, open_at_sealed_end
@@ -42,22 +38,19 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import DONE, Millis, TopicName
 
-FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
-OF_HORIZON = (HORIZON, STEADY)
+FETCH, HORIZON, COUNTS_MOVES = "fetch-topic", "read-horizon", "expected-replicas"
 AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
 OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
 """The repairs that change a call of a frontend."""
-DEMANDED_TODAY = (OF_FRONTENDS | OF_PLANE) - {"expected-replicas"}
+VISIBLE = OF_FRONTENDS | OF_PLANE
+"""The repairs that a frontend can show, since it applies commands as the control plane does."""
+DEMANDED_TODAY = VISIBLE - {COUNTS_MOVES}
 """The repairs that Malachi must show if it declares them.
 
-Its frontend applies commands with the control plane's own code. But its coordinators name the old
-replicas, and an adapter may not find where it counts moves.
+Its coordinators name the old replicas, and an adapter may not find where it counts moves.
 """
 MOST = 64
-"""The maximum number of alternatives that are tried for one read or one refresh.
-
-A read may stop at different offsets, and a refresh may keep different sets of topics.
-"""
+"""How many sets of topics are tried that a refresh may have kept."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -127,42 +120,20 @@ def bring_through(
 
 
 @dataclass(frozen=True, slots=True)
-class Repairs:
-    """The repairs that a tested frontend may have, and those that it must have."""
+class DeclaredProtocol:
+    """The protocol that the configuration, or the header of a log, asks for."""
 
-    allowed: frozenset[str] = frozenset()
-    """The repairs that the frontend was seen to have, at least in part."""
-    demanded: frozenset[str] = frozenset()
-    """The repairs that every call must follow."""
-    fixes: LocalFixes = ()
-    trials: tuple[TrialFix, ...] | None = None
-    """The experimental fixes that every call must follow.
-
-    None if they are unknown, as for a log. Each call may then follow any one of them.
-    """
-    certain: frozenset[str] = frozenset()
-    """The allowed repairs that every call must follow, though it may be in Malachi's own form."""
     today: Today | None = None
-    """The protocol to which all these are added, unless it is the documented one."""
+    """A release of Malachi without the fixed bugs; None for the documented protocol."""
+    repairs: frozenset[str] = frozenset()
+    fixes: LocalFixes = ()
+    """The declared fixes that are no repairs."""
+    has_any_trial_fix: bool = False
+    """Whether each call may follow an experimental fix, which a log has no way to declare."""
 
     def __bool__(self) -> bool:
-        """Return whether the protocol may differ from the documented one."""
-        return bool(self.allowed or self.demanded or self.fixes or self.today)
-
-    @property
-    def all_names(self) -> frozenset[str]:
-        """All repairs, both allowed and demanded."""
-        return self.allowed | self.demanded
-
-    @property
-    def optional(self) -> frozenset[str]:
-        """The repairs that are allowed but not demanded."""
-        return self.allowed - self.demanded
-
-    @property
-    def has_hidden_horizon(self) -> bool:
-        """Whether the frontend has a read horizon, but no rule says where it lies."""
-        return HORIZON in self.optional and not self.today
+        """Return whether the protocol differs from the documented one."""
+        return bool(self.repairs or self.fixes or self.today)
 
     def forms_of(self, op: str, names: Collection[str]) -> list[tuple[Function, ...]]:
         """Return the wrappers of each form of a call that has the named repairs."""
@@ -174,45 +145,51 @@ class Repairs:
     @property
     def of_plane(self) -> frozenset[str]:
         """The repairs and releases that change how the control plane applies commands."""
-        repairs = self.all_names & OF_PLANE
+        repairs = self.repairs & OF_PLANE
         return repairs | self.today.of_plane if self.today else repairs
 
-    def with_optional(self, names: Collection[str]) -> Repairs:
-        """Return a copy in which the named repairs are optional instead of required."""
-        demanded, certain = self.demanded.difference(names), self.certain.difference(names)
-        return replace(self, allowed=self.all_names, demanded=demanded, certain=certain)
+    def without(self, names: Collection[str]) -> DeclaredProtocol:
+        """Return this protocol without some repairs."""
+        return replace(self, repairs=self.repairs.difference(names))
 
 
-NONE = Repairs()
+DOCUMENTED = DeclaredProtocol()
+
+
+@cache  # The cache of the reference's results is keyed by identity, so it needs the same object.
+def as_shown(protocol: DeclaredProtocol, unseen: frozenset[str]) -> DeclaredProtocol:
+    """Return a protocol without the changes in code that an adapter says it only imitates."""
+    today = protocol.today
+    if today and FETCH in unseen:  # the adapter updates the views, as documented
+        today = today.without("TDY-14")
+    fixes = tuple(fix for fix in protocol.fixes if not fix.is_imitated(unseen))
+    return replace(protocol.without(unseen), today=today, fixes=fixes)
 
 
 @cache
-def without_each_bug(op: str, repairs: Repairs) -> Mapping[str, Repairs]:
+def without_each_bug(op: str, protocol: DeclaredProtocol) -> Mapping[str, DeclaredProtocol]:
     """Map each open bug of Malachi's code that can change a call to the protocol without it."""
-    protocol = repairs.today
-    if protocol is None:
+    if (today := protocol.today) is None:
         return {}
     # All reads share their code, and `produce` handles a refusal as `forget_sealed` does.
     rules = {"produce": "forget_sealed", "consume_start": "is_beyond_the_end"}
     rule = "read_consume" if op in READS else rules.get(op, op)
-    open_bugs = protocol.open_bugs(repairs.all_names)
+    open_bugs = today.open_bugs(protocol.repairs)
     bugs = (bug for bug in open_bugs if rule in (CODE_BUGS[bug] or LOCAL_FIXES[bug]))
-    return {bug: replace(repairs, today=protocol.with_fixed(bug)) for bug in bugs}
+    return {bug: replace(protocol, today=today.with_fixed(bug)) for bug in bugs}
 
 
-def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
-    """Return the required repair that a failing call lacks, or None.
+def missing_repair(
+    protocol: DeclaredProtocol, op: str, passes: Callable[[DeclaredProtocol], bool]
+) -> Repair | None:
+    """Return the first declared repair that a failing call lacks, or None if it has another fault.
 
-    `passes` replays the call with another set of required repairs. The result is None if the call
-    fails even when no repair is required.
+    `passes` replays the call in another protocol.
     """
-    required = repairs.demanded | repairs.certain
-    names = [each for each in REPAIRS if each in required and _changes_call(each, op)]
-    if not names or not passes(repairs.with_optional(names)):
-        return None
-    # Blame the first repair that makes the call fail when only that one is required.
-    alone = (each for each in names if not passes(repairs.with_optional({*names} - {each})))
-    return REPAIRS[next(alone, names[0])]
+    names = [name for name in REPAIRS if name in protocol.repairs and _changes_call(name, op)]
+    # A repair comes after those that it needs, and is lacking with them.
+    choices = (*([name] for name in names), *(names[at:] for at in reversed(range(len(names) - 1))))
+    return next((REPAIRS[some[0]] for some in choices if passes(protocol.without(some))), None)
 
 
 def _changes_call(name: str, op: str) -> bool:
@@ -231,35 +208,24 @@ class Variant(NamedTuple):
 
 
 def call_variants(
-    op: str,
-    repairs: Repairs,
-    frontend: Frontend,
-    args: Arguments,
-    backend: Backend,
-    reads: Iterable[ReadEffect] = (),
+    op: str, protocol: DeclaredProtocol, frontend: Frontend, args: Arguments, backend: Backend
 ) -> Iterator[Variant]:
-    """Yield the ways in which a frontend with these repairs may execute a call.
-
-    The way with all repairs comes first. `reads` are the frontend's store reads in this call.
-    """
-    if repairs.today:
-        for exact in _choices_of_fixes(op, repairs):
-            for variant in _repaired_variants(op, exact, frontend, args, backend, reads):
+    """Yield the ways in which a frontend may execute a call. The reference's own comes first."""
+    if protocol.today:
+        for exact in _choices_of_fixes(op, protocol):
+            for variant in _repaired_variants(op, exact, frontend, args, backend):
                 yield from _with_forms_of_fixes(variant)
         return
-    variants = list(_repaired_variants(op, repairs, frontend, args, backend, reads))
-    if op in READS and "any-replica" in repairs.optional:
-        variants += [_with_malachis_replicas(variant) for variant in variants]
-    for variant in dict.fromkeys(variants):
-        yield from _with_fixes(op, variant, repairs.fixes) if repairs.fixes else (variant,)
+    for variant in dict.fromkeys(_repaired_variants(op, protocol, frontend, args, backend)):
+        yield from _with_fixes(op, variant, protocol.fixes) if protocol.fixes else (variant,)
 
 
 @cache
-def _choices_of_fixes(op: str, repairs: Repairs) -> tuple[Repairs, ...]:
+def _choices_of_fixes(op: str, protocol: DeclaredProtocol) -> tuple[DeclaredProtocol, ...]:
     """Return the protocol with a call's demanded fixes, and with each choice among its others."""
-    relevant = [fix for fix in repairs.fixes if fix.rules.keys() & {ALIKE.get(op, op), "bring"}]
+    relevant = [fix for fix in protocol.fixes if fix.rules.keys() & {ALIKE.get(op, op), "bring"}]
     choices = product(*([fix] if fix.is_demanded else [None, fix] for fix in relevant))
-    return tuple(replace(repairs, fixes=tuple(filter(None, choice))) for choice in choices)
+    return tuple(replace(protocol, fixes=tuple(filter(None, choice))) for choice in choices)
 
 
 @cache
@@ -273,17 +239,10 @@ def _with_forms_of_fixes(variant: Variant) -> tuple[Variant, ...]:
 
 
 @cache
-def _with_malachis_replicas(variant: Variant) -> Variant:
-    """Return a variant of a read with Malachi's own form of the repair `any-replica`."""
-    ours, theirs = reference.read_from_any_replica, forms.read_believing_empty_answers
-    return Variant(tuple(theirs if wrapper is ours else wrapper for wrapper in variant.changes))
-
-
-@cache
 def _with_fixes(op: str, variant: Variant, fixes: LocalFixes) -> tuple[Variant, ...]:
     """Return a variant with the demanded fixes, and with each choice among the others."""
     found: list[Variant] = []
-    for choice in _choices_of_fixes(op, Repairs(fixes=fixes)):
+    for choice in _choices_of_fixes(op, DeclaredProtocol(fixes=fixes)):
         chosen = choice.fixes
         changes, brings = fix_wrappers(op, chosen) + variant.changes, fix_wrappers("bring", chosen)
         if brings and variant.bring is None and "command" in CALLS[op].effects:
@@ -296,21 +255,16 @@ def _with_fixes(op: str, variant: Variant, fixes: LocalFixes) -> tuple[Variant, 
 
 
 def _repaired_variants(
-    op: str,
-    repairs: Repairs,
-    frontend: Frontend,
-    args: Arguments,
-    backend: Backend,
-    reads: Iterable[ReadEffect],
+    op: str, protocol: DeclaredProtocol, frontend: Frontend, args: Arguments, backend: Backend
 ) -> Iterator[Variant]:
     topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(backend.authority).topics}
     has_several_topics = len(topics) > 1
-    repaired = _repair_combinations(op, repairs)
+    repaired = _forms_of_call(op, protocol)
     # With one topic, fetching its whole vnode is the same as fetching the topic.
     yield from (
         each for each in repaired if has_several_topics or each.bring is not forms.fetch_vnode
     )
-    if op == "put_cache" and "no-replay" in repairs.all_names:
+    if op == "put_cache" and "no-replay" in protocol.repairs:
         # A refresh may keep any of the topics in which the frontend is ahead. Try large sets first.
         topics_to_keep = forms.maybe_newer_topics(frontend.view, as_view(args["view"]), backend)
         subsets = (
@@ -318,18 +272,9 @@ def _repaired_variants(
             for n in range(len(topics_to_keep))
             for some in combinations(topics_to_keep, len(topics_to_keep) - n)
         )
-        yield from (_keep_topics_variant(repairs, some) for some in islice(subsets, MOST))
-    if op in READS and "known-ends" in repairs.all_names and _has_nothing_to_read(frontend, args):
+        yield from (_keep_topics_variant(protocol, some) for some in islice(subsets, MOST))
+    if op in READS and "known-ends" in protocol.repairs and _has_nothing_to_read(frontend, args):
         yield Variant()  # A frontend may notice that before it asks whether the range is recovered.
-    if op in READS and repairs.has_hidden_horizon:
-        # The frontend's high-water mark is hidden. Try each value that it can have, and each
-        # offset at which one of its reads from a store ended.
-        range_id = args["range"]
-        low = forms.lowest_horizon(frontend, range_id)
-        high = max(frontend.offsets.get(range_id, 0), reference.horizon(frontend, range_id))
-        read_ends = (each.offset + each.max for each in reads if each.segment.range_id == range_id)
-        ends = {*range(low, min(high + 1, low + MOST)), *(each for each in read_ends if each > low)}
-        yield from (_horizon_variant(op, repairs, end - low) for end in sorted(ends))
 
 
 def _has_nothing_to_read(frontend: Frontend, args: Arguments) -> bool:
@@ -337,51 +282,33 @@ def _has_nothing_to_read(frontend: Frontend, args: Arguments) -> bool:
 
 
 @cache
-def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
-    """Return the allowed implementations of a call for a frontend with these repairs.
-
-    The call may have all the repairs, all but one optional repair, or only the required ones.
-    """
-    # Malachi's own horizon bounds only its consumers (TDY-5).
-    free = repairs.optional - repairs.certain.difference(() if op == "read_consume" else OF_HORIZON)
-    optional = [each for each in REPAIRS if each in free and _changes_call(each, op)]
-    if repairs.today and "no-replay" in repairs.demanded and "command" in CALLS[op].effects:
-        optional.append("no-replay")  # a frontend may note its commands outside the journal
-    if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
-        optional.remove(HORIZON)  # there it only keeps its marks
-    outermost: tuple[Function, ...] = ()
-    if repairs.has_hidden_horizon and STEADY not in repairs.all_names and not CALLS[op].is_query:
-        # Without `STEADY`, the high-water mark falls when the next offset does.
-        outermost = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
-    # In the documented protocol, other implementations are tried only if no repair is left out.
-    most = None if repairs.today else 1
-    found = [
-        each._replace(changes=each.changes + outermost)
-        for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
-        for each in islice(_implementations(op, repairs, left_out), most if left_out else None)
-    ]
+def _forms_of_call(op: str, protocol: DeclaredProtocol) -> tuple[Variant, ...]:
+    """Return the allowed implementations of a call that do not depend on the state."""
+    names = protocol.repairs
+    found = [*_implementations(op, protocol, names)]
+    if protocol.today and "no-replay" in names and "command" in CALLS[op].effects:
+        # A frontend may note its commands outside the journal.
+        found += _implementations(op, protocol, names - {"no-replay"})
     return tuple(found)
 
 
-def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
-    """Yield the implementations of a call that has all repairs except those in `left_out`.
-
-    The reference's own comes first, then the alternatives from `forms_of_repairs.py`.
-    """
-    names = repairs.all_names.difference(left_out)
+def _implementations(
+    op: str, protocol: DeclaredProtocol, names: frozenset[str]
+) -> Iterator[Variant]:
+    """Yield a call with the named repairs: the reference's own, and then `forms_of_repairs.py`."""
     is_fetched = FETCH in names and _changes_call(FETCH, op)
     bring: Function | None = forms.fetch_topic if is_fetched else None
-    if repairs.today and not is_fetched and "command" in CALLS[op].effects:
-        bring = partial(bring_through, repairs.forms_of("bring", names)[0])
-    whole = repairs.forms_of(op, names)
+    if protocol.today and not is_fetched and "command" in CALLS[op].effects:
+        bring = partial(bring_through, protocol.forms_of("bring", names)[0])
+    whole = protocol.forms_of(op, names)
     yield from (Variant(changes, bring) for changes in whole)
     # An alternative has three parts: the wrappers for the other repairs (`inner`), whether a failed
     # call keeps the fetched view (`outer`), and how much is fetched.
-    inner = repairs.forms_of(op, names - {FETCH})
+    inner = protocol.forms_of(op, names - {FETCH})
     if op in PRODUCES and AT_EDGE in names:
         by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
         own = (by_range,) if PAST_CLOSED in names else (by_range, forms.ignore_refusals)
-        inner.append(own + repairs.forms_of(op, names - {FETCH, AT_EDGE, PAST_CLOSED})[0])
+        inner.append(own + protocol.forms_of(op, names - {FETCH, AT_EDGE, PAST_CLOSED})[0])
     if not is_fetched:
         yield from (Variant(changes, bring) for changes in inner[len(whole) :])
         return
@@ -389,27 +316,14 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
     outer: list[tuple[Function, ...]] = [(partial(forms.keep_every_view, ALIKE.get(op, op)),)]
     if "no-replay" in names:
         outer.append((*outer[0], partial(forms.journal_in_order, ALIKE.get(op, op))))
-    # A broker whose command function alone was repaired drops the view of a call that fails.
-    if FETCH in repairs.optional:
-        outer.append(())
     for changes, keeping, fetch in product(inner, outer, (forms.fetch_topic, forms.fetch_vnode)):
         yield Variant(changes + keeping, fetch)
 
 
 @cache
-def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
-    """Return a variant of a read that stops `above` offsets past the sealed or acknowledged end."""
-    other = partial(forms.read_to_own_horizon, above)
-    changes = repair_wrappers(op, repairs.all_names)
-    return Variant(
-        tuple(other if wrapper is reference.read_to_the_horizon else wrapper for wrapper in changes)
-    )
-
-
-@cache
-def _keep_topics_variant(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
+def _keep_topics_variant(protocol: DeclaredProtocol, topics: tuple[TopicName, ...]) -> Variant:
     """Return the variant of `put_cache` that keeps the old view of these topics."""
-    changes = repairs.forms_of("put_cache", repairs.all_names)[0]
+    changes = protocol.forms_of("put_cache", protocol.repairs)[0]
     return Variant((*changes, partial(forms.put_cache_keeping, topics)))
 
 

@@ -68,9 +68,7 @@ def with_specific_spec_rule(
     rules = list(_general_rule_ids(context))
     if mismatch.op in BY_CALL:
         rules += BY_CALL[mismatch.op](context)
-    if not rules:
-        return mismatch
-    return replace(mismatch, rule_id=rules[0], rule_id_of_place=mismatch.rule_id)
+    return replace(mismatch, rule_id=rules[0]) if rules else mismatch
 
 
 def _general_rule_ids(context: MismatchContext) -> RuleIds:

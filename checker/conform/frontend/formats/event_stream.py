@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TextIO
 
+from malachi_model.checker.conform.frontend.results.causes import UNDETERMINED
 from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
-from malachi_model.checker.conform.frontend.results.summary import UNDETERMINED, Summary
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import LeftOut
 from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.support.exits import CommandError

@@ -4,12 +4,9 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS
 from malachi_model.checker.conform.frontend.formats.terminal import failure_with_rerun
+from malachi_model.checker.conform.frontend.results.causes import UNDETERMINED, result_title
 from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
-from malachi_model.checker.conform.frontend.results.summary import (
-    UNDETERMINED,
-    Summary,
-    result_title,
-)
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.support.ci_formats import Case, Failure, junit_report
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.verdicts import Conclusion

@@ -4,13 +4,9 @@ from collections.abc import Iterator
 
 from malachi_model.checker.conform.frontend.formats.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.formats.tested import lines_on_tested_code
-from malachi_model.checker.conform.frontend.results.summary import (
-    FailureGroup,
-    Rerun,
-    Summary,
-    causes_line,
-    counts_line,
-)
+from malachi_model.checker.conform.frontend.results.causes import FailureGroup
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
+from malachi_model.checker.conform.frontend.results.summary import Summary, causes_line, counts_line
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import ANNOTATIONS, escape, github_annotation
 from malachi_model.checker.support.verdicts import Conclusion

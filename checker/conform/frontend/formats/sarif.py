@@ -14,11 +14,9 @@ from types import MappingProxyType
 from urllib.parse import quote
 
 from malachi_model.checker.conform.frontend.formats.terminal import ending_lines, untested_lines
+from malachi_model.checker.conform.frontend.results.causes import FailureGroup
 from malachi_model.checker.conform.frontend.results.known_failures import PASSES
-from malachi_model.checker.conform.frontend.results.summary import (
-    FailureGroup,
-    Summary,
-)
+from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.support.verdicts import Conclusion, Failed
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import clause_of

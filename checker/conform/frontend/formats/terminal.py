@@ -8,27 +8,23 @@ also the frontend's requests, and L3 also its state. A *profile* is a group of c
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from malachi_model.checker.bugs.bugs import open_bugs_in
 from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, harm_sentence
 from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
 from malachi_model.checker.conform.frontend.formats.tested import lines_on_tested_code
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
+from malachi_model.checker.conform.frontend.results.claims import profile_levels
 from malachi_model.checker.conform.frontend.results.known_failures import (
     CheckedResult,
     unscoped_warning,
 )
-from malachi_model.checker.conform.frontend.results.open_bugs import (
-    bug_lines,
-    required_repair_lines,
-    todays_bug_lines,
-)
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.results.summary import (
-    Rerun,
     Summary,
     causes_line,
     counts_line,
-    profile_levels,
     profile_lines,
 )
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import PREFIX as SELECTED
@@ -122,24 +118,12 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     if summary.interruption:
         yield summary.interruption
     yield from lines_on_tested_code(summary, is_verbose=is_verbose)
-    yield from _open_bug_lines(summary, is_verbose=is_verbose)
-    undeclared = [name for name in summary.detected if name not in summary.repairs]
-    if undeclared and not summary.is_today:
-        yield f"detected, and so required in every scenario: {', '.join(undeclared)}"
-    if entries := summary.to_declare:
-        yield f"add to `fixed`, once all of their changes are made: {', '.join(entries)}"
-        yield f"  {summary.fixed.with_entries(entries).setting}"
-    yield from required_repair_lines(summary.repairs)
+    if summary.release and summary.weighed:
+        left = [bug for bug in open_bugs_in(summary.release) if bug not in summary.fixed.bugs]
+        names = ", ".join(left) if is_verbose else f"{len(left)} (-v lists them)"
+        yield f"open bugs of Malachi, whose own wrong answers are expected: {names}"
     yield from low_level_lines(summary)
     yield f"level reached: {summary.level_reached}"
-
-
-def _open_bug_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
-    probed, fixed = summary.probed, summary.fixed.bugs
-    if probed is not None and summary.release is not None:
-        yield from todays_bug_lines(probed, fixed, summary.release, is_verbose=is_verbose)
-    elif probed is not None:
-        yield from bug_lines(probed, fixed, is_verbose=is_verbose)
 
 
 def low_level_lines(summary: Summary) -> Iterator[str]:

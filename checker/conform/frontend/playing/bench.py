@@ -1,13 +1,7 @@
-"""Keeps an adapter running, finds out which repairs it has, and plays steps against it.
-
-An *adapter* is the program that connects the frontend under test to this harness. A *repair* is one
-of our fixes for the known bugs of Malachi's protocol. A *probe* is a short scenario that shows
-whether a frontend has one.
-"""
+"""Keeps an adapter running, and plays steps against it."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
-from functools import cache
+from dataclasses import dataclass, field
 
 from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.calls.serving_calls import (
@@ -22,33 +16,16 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
-from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import (
-    FETCH,
-    LocalFix,
-    LocalFixes,
-    Repairs,
+    DOCUMENTED,
+    DeclaredProtocol,
+    as_shown,
 )
 from malachi_model.checker.conform.frontend.playing.accepted import NOTHING_ACCEPTED, Acceptance
-from malachi_model.checker.conform.frontend.playing.detection import (
-    absent_bugs,
-    probe_declared,
-    settle_fix,
-    undeclared_repairs,
-    with_protocol,
-)
 from malachi_model.checker.conform.frontend.playing.lacking_queries import (
     OPTIONAL_QUERIES,
     OPTIONAL_READS,
     without_lacking_queries,
-)
-from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
-from malachi_model.checker.conform.frontend.scenarios.probes import (
-    ProbeResults,
-    RepairProbe,
-    Seen,
-    fix_probes,
-    run_probes,
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenario
 from malachi_model.checker.conform.transport.channel import (
@@ -82,21 +59,6 @@ class PlayResult:
     changes: tuple[Change, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class DeclaredProtocol:
-    """The protocol that the configuration asks for."""
-
-    today: Today | None = None
-    """A release of Malachi without the fixed bugs; None for the documented protocol."""
-    repairs: frozenset[str] = frozenset()
-    """The declared repairs, which apply to a release."""
-    fixes: LocalFixes = ()
-    """The other declared fixes."""
-
-
-DOCUMENTED = DeclaredProtocol()
-
-
 @dataclass(slots=True)
 class Bench:
     """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
@@ -111,8 +73,6 @@ class Bench:
 
     They are known to be reproducible, so later scenarios are not run twice to confirm them.
     """
-    found: ProbeResults | None = None
-    """The results of the scenarios that detect the frontend's repairs; None until then."""
     bad_endings: list[BadEnding] = field(default_factory=list)
     """What `finish` has found, here or in the workers that played for this bench."""
     acceptance: Acceptance = NOTHING_ACCEPTED
@@ -136,42 +96,6 @@ class Bench:
         """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
         return self._ensure_started()[0]
 
-    def detect_repairs(self, level: Level) -> ProbeResults:
-        """Play the probes, only the first time, and return what the later scenarios require.
-
-        Under a release, they only find out which declared fixes lie in the frontend. The documented
-        protocol also allows our repairs and experimental fixes without a declaration.
-        """
-        if self.found is not None:
-            return self.found
-        welcome = self.welcome()
-        prober = Prober(self, welcome, level)
-        if self.protocol.today:
-            self.found = probe_declared(self.protocol.repairs, prober.obstacle, prober.passes)
-        else:
-            found = run_probes(lambda it: prober.obstacle(it) or prober.plain(it), prober.play)
-            playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
-            self.found = with_protocol(found, playable, prober.passes)
-        for fix in self.protocol.fixes:
-            self.found = replace(self.found, fixes=prober.settled(fix))
-        return self.found
-
-    def seeming_fixes(self, level: Level) -> ProbeResults:
-        """Add the fixes that a frontend seems to have beyond its release. That is only advice."""
-        found, prober = self.detect_repairs(level), Prober(self, self.welcome(), level)
-        if (today := self.protocol.today) is None:
-            return found
-        declared = self.protocol.repairs - found.unconfirmed
-        further = undeclared_repairs(declared, prober.obstacle, prober.passes)
-        absent = absent_bugs(today, self.repairs(frozenset(further)), prober.passes)
-        return replace(found, undeclared=further, absent_bugs=tuple(absent))
-
-    @property
-    def fixes(self) -> LocalFixes:
-        """The declared fixes that are no repairs, as far as they lie in the frontend."""
-        settled = self.found.fixes if self.found else None
-        return self.protocol.fixes if settled is None else settled
-
     def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
         """Return the cause with which the first scenario of a known bug of Malachi fails.
 
@@ -190,45 +114,27 @@ class Bench:
         mismatch = self.play(scenario, scenario.steps, level).mismatch
         return mismatch.key if mismatch is not None and bug in mismatch.suspects else None
 
-    def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return the protocol of the frontend: what was detected so far, and `demanded`."""
-        found = self.found or ProbeResults({})
-        if self.protocol.today:
-            return repairs_of(demanded=demanded | self.protocol.repairs - found.unconfirmed)
-        return repairs_of(found.repairs, demanded, (), found.trials, found.certain)
-
     def play(
         self,
         scenario: Scenario,
         steps: tuple[Step, ...],
         level: Level,
-        repairs: Repairs | None = None,
-        fixes: LocalFixes | None = None,
+        other: DeclaredProtocol | None = None,
     ) -> PlayResult:
         """Play steps once; start the adapter if needed, and stop it if the connection fails.
 
-        `repairs` and `fixes` try out another protocol than the declared one.
+        `other` tries out another protocol than the declared one, for advice.
         """
-        # A probe that may differ would show every repair.
-        accepts = self.acceptance.in_scenario(scenario) if repairs is None else None
-        fixes = self.fixes if fixes is None else fixes
-        repairs = self.repairs(scenario.demanded) if repairs is None else repairs
+        # If its calls could differ too, a frontend would seem to follow any protocol.
+        accepts = self.acceptance.in_scenario(scenario) if other is None else None
         try:
             channel, welcome = self._ensure_started()
         except ChannelError as error:
             not_started = CallMismatch(error.outcome, 0, "", "", str(error))
             return PlayResult(not_started, 0, self.stderr_tail())
-        if fixes or self.protocol.today:
-            unseen = welcome.capabilities.unseen
-            fixes = tuple(fix for fix in fixes if not fix.is_imitated(unseen))
-            today = repairs.today or self.protocol.today
-            if today and FETCH in unseen:  # the adapter updates the views, as documented
-                today = today.without("TDY-14")
-            repairs = repairs_of(
-                repairs.allowed, repairs.demanded, fixes, repairs.trials, repairs.certain, today
-            )
+        protocol = as_shown(self.protocol if other is None else other, welcome.capabilities.unseen)
         recorder = RecordingChannel(channel) if self.keep_lines else None
-        given = scenario.backend, level, self._oracle_answers, repairs, accepts
+        given = scenario.backend, level, self._oracle_answers, protocol, accepts
         session = AdapterSession(recorder or channel, welcome, *given)
         mismatch = session.run(steps)
         written = channel.new_stderr() if isinstance(channel, Program) else b""
@@ -249,6 +155,13 @@ class Bench:
             session.ran,
             tuple(session.changes),
         )
+
+    def passes(self, scenario: Scenario, level: Level, other: DeclaredProtocol) -> bool:
+        """Return whether the adapter can play a scenario, and passes it in another protocol."""
+        welcome = self.welcome()
+        scenario, skipped = without_lacking_queries(welcome, scenario)
+        is_fit = OPTIONAL_READS.issuperset(skipped) and not missing_features(welcome, scenario)
+        return is_fit and self.play(scenario, scenario.steps, level, other).mismatch is None
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -291,71 +204,6 @@ class Bench:
             self._oracle_answers = {}
         assert self._welcome is not None
         return self._channel, self._welcome
-
-
-@dataclass(slots=True)
-class Prober:
-    """Plays probes at level L1 or higher, until the adapter breaks down in one."""
-
-    bench: Bench
-    welcome: Welcome
-    level: Level
-    breakdown: CallMismatch | None = None
-
-    def play(
-        self, scenario: Scenario, repairs: Repairs, fixes: LocalFixes | None = None
-    ) -> CallMismatch | None:
-        """Return the mismatch of a probe, or None."""
-        if self.breakdown is not None:
-            return self.breakdown
-        level = max(self.level, "L1")
-        mismatch = self.bench.play(scenario, scenario.steps, level, repairs, fixes).mismatch
-        if mismatch is not None and mismatch.outcome in BREAKDOWNS:
-            self.breakdown = mismatch
-        return mismatch
-
-    def passes(self, scenario: Scenario, repairs: Repairs) -> bool:
-        """Return whether the adapter can play a scenario, and passes it with these repairs."""
-        welcome = self.welcome
-        scenario, skipped = without_lacking_queries(welcome, scenario)
-        is_fit = OPTIONAL_READS.issuperset(skipped) and not missing_features(welcome, scenario)
-        return is_fit and self.play(scenario, repairs) is None
-
-    def obstacle(self, probe: RepairProbe) -> Seen | None:
-        """Return why the adapter cannot play a probe, or None if it can."""
-        if probe.repair in self.welcome.capabilities.unseen:
-            return "unseen"
-        return None if self._can_play(probe.scenario) else "unsupported"
-
-    def plain(self, probe: RepairProbe) -> Seen | None:
-        """Recognise the usual result without trying all repairs, which is much slower."""
-        # A low level, a declared fix or the freedom `refused` may let a repair pass this too.
-        if self.level != "L3" or self.bench.fixes or probe.repair == "listed-replicas":
-            return None
-        return None if self.play(probe.scenario, Repairs(trials=())) else "documented"
-
-    def settled(self, fix: LocalFix) -> LocalFixes:
-        """Return the declared fixes, once it is known whether the frontend's calls follow this."""
-        fixes, repairs = self.bench.fixes, self.bench.repairs(frozenset())
-        inner, outer = fixes[: fixes.index(fix)], fixes[fixes.index(fix) + 1 :]
-
-        def passes(scenario: Scenario, choice: LocalFixes) -> bool:
-            tried = (*inner, *choice, *outer)
-            can_play = self._can_play(scenario)
-            return can_play and not self.play(realistic_scenario(scenario), repairs, tried)
-
-        return (*inner, *settle_fix(fix, passes), *outer)
-
-    def _can_play(self, scenario: Scenario) -> bool:
-        welcome = self.welcome
-        return not (missing_features(welcome, scenario) or needs_missing_hash(welcome, scenario))
-
-
-repairs_of = cache(Repairs)
-"""Creates a `Repairs` object, and returns the same object for equal arguments.
-
-The cache of the reference's results is keyed by identity, so it needs that.
-"""
 
 
 def start_error(error: ChannelError, stderr: bytes) -> StartError:

@@ -13,12 +13,14 @@ import click
 
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import (
-    OF_FRONTENDS,
+    DEMANDED_TODAY,
+    VISIBLE,
+    DeclaredProtocol,
     LocalFixes,
     local_fixes_of,
 )
 from malachi_model.checker.conform.frontend.playing.accepted import NOTHING_ACCEPTED, Acceptance
-from malachi_model.checker.conform.frontend.playing.bench import Bench, Connect, DeclaredProtocol
+from malachi_model.checker.conform.frontend.playing.bench import Bench, Connect
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,
@@ -36,7 +38,6 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     DeclaredFixes,
     read_fixes,
 )
-from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.overwrites import FILES
@@ -61,7 +62,7 @@ class AdapterSpec:
     folder: Path | None = None
     """The working directory of the program; None for the current directory."""
     repairs: tuple[str, ...] = ()
-    """The repairs that the reference runs with, if the reference itself is being tested."""
+    """The repairs that the frontend is said to have, beside those of `fixed`."""
     fixed: DeclaredFixes = NO_FIXES
     """The fixes that the frontend is said to have."""
     protocol: str = "documented"
@@ -128,8 +129,13 @@ class AdapterSpec:
     @property
     def declared(self) -> DeclaredProtocol:
         """The protocol that the frontend has to follow."""
-        repairs = (OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs)
+        repairs = VISIBLE.intersection(self.repairs + self.fixed.repairs)
         return DeclaredProtocol(self.today, repairs, local_fixes_of(self.fixed))
+
+    @property
+    def shown_repairs(self) -> frozenset[str]:
+        """The declared repairs without which the frontend has to fail their probes."""
+        return self.declared.repairs & (DEMANDED_TODAY if self.today else VISIBLE)
 
     @property
     def arguments(self) -> tuple[str, ...]:

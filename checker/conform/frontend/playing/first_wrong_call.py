@@ -4,7 +4,6 @@ For example, `put_cache` forgets a topic and replies `ok`. At L1 the run fails t
 a query that is correct. So the failing run is played again, with all that the adapter can show.
 """
 
-from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.calls.calls import Mode
@@ -17,17 +16,15 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     rule_id_of_state,
 )
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
-from malachi_model.checker.conform.transport.messages import Level, Welcome
-
-Play = Callable[[tuple[Step, ...], Level], CallMismatch | None]
+from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 
 
 def first_wrong_call(
-    steps: tuple[Step, ...], welcome: Welcome, mode: Mode, play: Play
+    bench: Bench, scenario: Scenario, steps: tuple[Step, ...]
 ) -> CallMismatch | None:
     """Return the first wrong request, reply or state that the adapter can show in these steps."""
-    if any(isinstance(step, BrokerCall) and step.op not in welcome.ops for step in steps):
-        return None
+    welcome = bench.welcome()
     # An adapter that shows no state still shows its view, as the reply to `metadata`.
     asks_for_views = welcome.level != "L3" and "metadata" in welcome.ops
     watched: list[tuple[int, Step]] = []
@@ -39,13 +36,15 @@ def first_wrong_call(
             and not WIRE_OPERATIONS[step.op].is_query
         ):
             watched.append((index, BrokerCall(step.broker, "metadata")))
-    first = play(tuple(step for _, step in watched), max(welcome.level, "L2"))
+    first = bench.play(
+        scenario, tuple(step for _, step in watched), max(welcome.level, "L2")
+    ).mismatch
     if first is None or first.outcome not in DIFFERENCES:
         return None
     index, played = watched[first.step]
     step = steps[index]
     if played is not step and isinstance(step, BrokerCall):
-        first = _as_wrong_view(first, step.op, mode)
+        first = _as_wrong_view(first, step.op, scenario.backend.mode)
     return replace(first, step=index)
 
 

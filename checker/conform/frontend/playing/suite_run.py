@@ -31,27 +31,19 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE
 from malachi_model.checker.conform.frontend.checking.variants import (
-    Repairs,
     missing_repair,
 )
 from malachi_model.checker.conform.frontend.playing.bench import (
     Bench,
     PlayResult,
     missing_features,
-    repairs_of,
 )
 from malachi_model.checker.conform.frontend.playing.first_wrong_call import first_wrong_call
 from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
-from malachi_model.checker.conform.frontend.playing.misapplied_commands import (
-    with_misapplied_command,
-)
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
-from malachi_model.checker.conform.frontend.scenarios.probes import (
-    probes,
-)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
+from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import SHOWN_BY
 from malachi_model.checker.conform.transport.channel import (
     ChannelError,
     Line,
@@ -176,7 +168,7 @@ class Trial:
             return ScenarioResult(
                 scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
             )
-        first = self._play_in_its_protocol()
+        first = self._play(scenario.steps)
         result = ScenarioResult(
             scenario,
             "inconclusive",
@@ -223,70 +215,32 @@ class Trial:
             is_as_accepted=acceptance.is_met_by(self.scenario, played.changes),
         )
 
-    def _play_in_its_protocol(self) -> PlayResult:
-        """Play the scenario, and require the repairs and fixes that the frontend has.
-
-        The probes for them wait until the adapter has got through one scenario. That one is played
-        again if they find any.
-        """
-        first = self._play(self.scenario.steps)
-        is_working = first.mismatch is None or first.mismatch.outcome in FAILURES
-        if is_working and self.bench.found is None:
-            found = self.bench.detect_repairs(self.level)
-            is_other = self.bench.protocol.repairs or self.bench.fixes != self.bench.protocol.fixes
-            if found.repairs or found.trials or is_other:
-                return self._play(self.scenario.steps)
-        return first
-
     def _with_repair_spec_rule(
         self, mismatch: CallMismatch, steps: tuple[Step, ...]
     ) -> CallMismatch:
         """Return the mismatch, with a repair's or today's rule if the lack of that explains it."""
-
-        def passes(repairs: Repairs) -> bool:
-            """Return whether the steps up to the mismatch pass with these repairs."""
-            until = steps[: mismatch.step + 1]
-            return self.bench.play(self.scenario, until, self.level, repairs).mismatch is None
-
-        repairs = self.bench.repairs(self.scenario.demanded)
-        repair = missing_repair(repairs, mismatch.op, passes) if mismatch.op in OPERATIONS else None
-        # A built-in probe tests one repair, so any failure in it counts against that repair.
-        if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
-            repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
-        if repair is None and (today := self.bench.protocol.today):
-            for rule_id in WRAPPERS_OF_RULE:
-                # Several rules may explain one run: without a horizon, no seal lowers it either.
-                is_explained = passes(replace(repairs, today=today.without(rule_id)))
-                if is_explained and self._fails_a_scenario_of(rule_id, repairs):
-                    return replace(mismatch, rule_id=rule_id)
-            if self._reads_to_a_wrong_mark(mismatch, steps):
-                return replace(mismatch, rule_id="TDY-13")
-        return mismatch if repair is None else replace(mismatch, rule_id=repair.rule_id)
-
-    def _reads_to_a_wrong_mark(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> bool:
-        """Return whether a read fails after `seed_durable`, but not after a plain recovery."""
-        ops = {step.op for step in steps[: mismatch.step] if isinstance(step, BrokerCall)}
-        if mismatch.op != "read_consume" or "seed_durable" not in ops:
-            return False
-        plain = todays_scenarios()["today-a-mark-is-recovered"]
-        return self.bench.play(plain, plain.steps, self.level).mismatch is None
-
-    def _fails_a_scenario_of(self, rule_id: str, repairs: Repairs) -> bool:
-        """Return whether the frontend fails one of the scenarios for a rule of today's protocol."""
-        welcome = self.bench.welcome()
-        own = (one for one in todays_scenarios().values() if rule_id in one.rule_ids)
-        return any(
-            self.bench.play(scenario, scenario.steps, self.level, repairs).mismatch
-            for scenario, _ in (without_lacking_queries(welcome, one) for one in own)
-            if not missing_features(welcome, scenario)
+        protocol, until = (
+            self.bench.protocol,
+            replace(self.scenario, steps=steps[: mismatch.step + 1]),
         )
+        shown = (name for name in protocol.repairs if until.id in SHOWN_BY.get(name, ()))
+        if own := until.repair or next(shown, ""):  # The scenario tests nothing else.
+            return replace(mismatch, rule_id=REPAIRS[own].rule_id)
+        passes = partial(self.bench.passes, until, self.level)
+        if mismatch.op in OPERATIONS and (repair := missing_repair(protocol, mismatch.op, passes)):
+            return replace(mismatch, rule_id=repair.rule_id)
+        if today := protocol.today:
+            # Several rules may explain one run: without a horizon, no seal lowers it either.
+            for rule_id in sorted(WRAPPERS_OF_RULE, key=lambda it: it not in until.rule_ids):
+                if passes(replace(protocol, today=today.without(rule_id))):
+                    return replace(mismatch, rule_id=rule_id)
+        return mismatch
 
     def _alias_of(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> CauseKey | None:
-        """Return the key that a mismatch has if each call may choose its fixes and repairs."""
-        repairs = self.bench.repairs(self.scenario.demanded)
-        loose, until = repairs_of(repairs.allowed, repairs.demanded), steps[: mismatch.step + 1]
-        other = self.bench.play(self.scenario, until, self.level, loose).mismatch
-        return None if other is None else other.key
+        """Return the key that a mismatch has if each call may follow an experimental fix."""
+        loose = replace(self.bench.protocol, has_any_trial_fix=True)
+        other = self.bench.play(self.scenario, steps[: mismatch.step + 1], self.level, loose)
+        return other.mismatch.key if other.mismatch else None
 
     def _with_known_bug(self, mismatch: CallMismatch) -> CallMismatch:
         """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
@@ -299,21 +253,14 @@ class Trial:
     def _with_first_wrong_call(
         self, mismatch: CallMismatch, steps: tuple[Step, ...]
     ) -> CallMismatch:
-        """Return the mismatch, with any earlier one that this level misses, and its command."""
+        """Return the mismatch, with any earlier one that this level misses."""
         is_explained = mismatch.bug or mismatch.rule_id.startswith(("REP-", "TDY-"))
-        if is_explained or mismatch.outcome not in FAILURES:
+        if is_explained or mismatch.outcome not in FAILURES or self.level == "L3":
             return mismatch
-
-        def play(watched: tuple[Step, ...], level: Level) -> CallMismatch | None:
-            return self.bench.play(self.scenario, watched, level).mismatch
-
-        welcome, mode = self.bench.welcome(), self.scenario.backend.mode
-        watch = partial(first_wrong_call, welcome=welcome, mode=mode, play=play)
-        first = None if self.level == "L3" else watch(steps[: mismatch.step + 1])
+        first = first_wrong_call(self.bench, self.scenario, steps[: mismatch.step + 1])
         if first is None or (first.step, first.outcome) == (mismatch.step, mismatch.outcome):
-            return with_misapplied_command(mismatch, steps, watch)
-        first = replace(first, replies=mismatch.replies)
-        return replace(mismatch, earlier=with_misapplied_command(first, steps, watch))
+            return mismatch
+        return replace(mismatch, earlier=replace(first, replies=mismatch.replies))
 
     def _without_repeated_bugs(
         self, further: tuple[ShrunkFailure, ...], first: CallMismatch
@@ -344,15 +291,12 @@ class Trial:
         if mismatch.outcome in BREAKDOWNS:
             self.bench.fatal.add(mismatch.signature)
             return first
-        shrunk, near = self._shrink(self.scenario.steps, mismatch)
+        shrunk = self._shrink(self.scenario.steps, mismatch)
         replayed = self._play(shrunk)
         further = tuple(self._further_failures(mismatch))
         alias = self._alias_of(mismatch, self.scenario.steps)
-        mismatch = replace(
-            self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk),
-            near=near,
-            alias=alias,
-        )
+        mismatch = self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk)
+        mismatch = replace(mismatch, alias=alias)
         mismatch = self._with_first_wrong_call(self._with_known_bug(mismatch), shrunk)
         return replace(
             first,
@@ -366,22 +310,18 @@ class Trial:
             level=self._retry_at_lower_levels(mismatch.outcome),
         )
 
-    def _shrink(
-        self, steps: tuple[Step, ...], mismatch: CallMismatch
-    ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
-        """Shrink a failing run, if shrinking is on; return it with the failure causes seen.
+    def _shrink(self, steps: tuple[Step, ...], mismatch: CallMismatch) -> tuple[Step, ...]:
+        """Shrink a failing run, if shrinking is on.
 
         A walk that shows a known bug is only cut off: the bug's own scenario is its short run.
         """
         if not self.is_shrunk:
-            return steps, frozenset()
+            return steps
         # A shorter run of a second change could turn out to show only the accepted one.
         if self.bench.acceptance.has_symptom(mismatch) or self._with_known_bug(mismatch).same_as:
-            return steps[: mismatch.step + 1], frozenset()
-        near: set[CauseKey] = set()
+            return steps[: mismatch.step + 1]
         scenario = replace(self.scenario, steps=steps)
-        shrunk = shrink_scenario(self.bench, scenario, mismatch, self.level, near)
-        return shrunk, frozenset(near)
+        return shrink_scenario(self.bench, scenario, mismatch, self.level)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
         """Replay a random scenario without its failing steps; yield up to `BEHIND` failures.
@@ -407,13 +347,11 @@ class Trial:
                 steps = without_failing_step(steps, mismatch, is_op_left_out=True)
                 continue
             causes.add((mismatch.own_key, mismatch.suspects))
-            shrunk, near = self._shrink(shrunk, mismatch)
+            shrunk = self._shrink(shrunk, mismatch)
             replayed = self._play(shrunk).mismatch
             if replayed is None or replayed.signature != mismatch.signature:
                 return
-            yield ShrunkFailure(
-                replace(replayed, near=near, alias=self._alias_of(mismatch, steps)), shrunk
-            )
+            yield ShrunkFailure(replace(replayed, alias=self._alias_of(mismatch, steps)), shrunk)
             steps = without_failing_step(steps, mismatch)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
@@ -450,24 +388,12 @@ def failure_signature(played: PlayResult) -> str:
 
 
 def shrink_scenario(
-    bench: Bench,
-    scenario: Scenario,
-    mismatch: CallMismatch,
-    level: Level,
-    near: set[CauseKey] | None = None,
+    bench: Bench, scenario: Scenario, mismatch: CallMismatch, level: Level
 ) -> tuple[Step, ...]:
-    """Shrink a failing scenario, and return the fewest steps found that fail the same way.
-
-    If a shorter run fails in the same call and field, its failure cause is added to `near`.
-    """
+    """Shrink a failing scenario, and return the fewest steps found that fail the same way."""
 
     def fails(steps: tuple[Step, ...]) -> bool:
-        """Return whether the steps fail as the original did; add like failures to `near`."""
         other = bench.play(scenario, steps, level).mismatch
-        if other is None or other.signature != mismatch.signature:
-            return False
-        if near is not None:
-            near.add(other.general_key)
-        return other.key == mismatch.key and other.crash_kind == mismatch.crash_kind
+        return bool(other and (other.key, other.crash_kind) == (mismatch.key, mismatch.crash_kind))
 
     return StepShrinker(fails).shrink(scenario.steps[: mismatch.step + 1])

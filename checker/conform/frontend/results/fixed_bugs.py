@@ -16,7 +16,6 @@ from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import (
     DEMANDED_TODAY,
     FETCH,
-    OF_FRONTENDS,
     LocalFix,
     local_fixes_of,
 )
@@ -40,7 +39,9 @@ UNSHOWN = "no scenario of this run tells it from the old behaviour"
 
 
 def unseen_rules(adapter: AdapterSpec, welcome: Welcome) -> Iterator[Untested]:
-    """Yield an item for the rules of today's protocol that no scenario can show."""
+    """Yield an item for the rules of the declared protocol that no scenario can show."""
+    for repair in sorted(welcome.capabilities.unseen.intersection(adapter.repairs)):
+        yield Untested(f"the repair {repair}", IMITATED)
     if not adapter.today:
         return
     needed = (op for op in SERVING_CALLS if op not in OPTIONAL_QUERIES)
@@ -98,7 +99,7 @@ def _failed_changes(results: Sequence[ScenarioResult]) -> set[str]:
     failed = [result for result in results if result.outcome in FAILURES]
     names = {result.scenario.id for result in failed}
     changes = {change for change, own in SHOWN_BY.items() if not names.isdisjoint(own)}
-    changes.update(probe.repair for probe in probes() if probe.scenario.id in names)
+    changes.update(probe.repair for probe in probes() if probe.id in names)
     changes.update(failure.mismatch.bug for result in failed for failure in result.failures)
     return changes
 
@@ -106,11 +107,11 @@ def _failed_changes(results: Sequence[ScenarioResult]) -> set[str]:
 def _why_repair_is_unseen(
     repair: str, adapter: AdapterSpec, imitated: Collection[str], played: set[str]
 ) -> str:
-    if repair not in (DEMANDED_TODAY if adapter.today else OF_FRONTENDS):
+    if repair not in adapter.shown_repairs:
         return OUTSIDE
     if repair in imitated:
         return IMITATED
-    own_probes = (probe.scenario.id for probe in probes() if probe.repair == repair)
+    own_probes = (probe.id for probe in probes() if probe.repair == repair)
     if played.isdisjoint(own_probes):
         return UNSHOWN
     if adapter.today:
@@ -125,11 +126,6 @@ def _fails_without(
     fixed, limits = adapter.fixed, Limits()
     others = tuple(other for other in local_fixes_of(fixed) if other.rules != fix.rules)
     reference = adapter.reference_with(fixed.repairs, others)
-    demanded = OF_FRONTENDS.intersection(fixed.repairs)
     bench = replace(adapter.new_bench(limits), connect=lambda: InProcess(reference, limits.effects))
     with closing(bench):
-        bench.detect_repairs(level)
-        return any(
-            bench.play(replace(scenario, demanded=demanded), scenario.steps, level).mismatch
-            for scenario in scenarios
-        )
+        return any(bench.play(scenario, scenario.steps, level).mismatch for scenario in scenarios)

@@ -15,7 +15,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES,
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, foreign_step
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
-from malachi_model.checker.conform.frontend.results.known_failures import Mistakes, SharedDefect
+from malachi_model.checker.conform.frontend.results.causes import Mistakes, SharedDefect
 from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Level

@@ -191,18 +191,24 @@ def closed_bug_notes(entries: Iterable[KnownFailure]) -> Iterator[str]:
             yield f"You can take {entry.id} off the known failures: {entry.closed}."
 
 
-def matching_entry(mismatch: CallMismatch, known: KnownFailures) -> KnownFailure | None:
-    """Return the known failure that covers a mismatch, or None.
+def matching_entry(
+    mismatch: CallMismatch, scenario: str, known: KnownFailures
+) -> KnownFailure | None:
+    """Return the known failure that covers a mismatch, or None. One for this scenario is preferred.
 
-    An entry without `scenarios` also matches if it names the general rule for the wrong field
-    instead of the specific rule. For a wrong request, any entry may.
+    The rule of the specification only labels a failure, and another version may choose another. So
+    it decides nothing. An entry without `scenarios` covers any difference in its field.
     """
-    general = mismatch.general_key if mismatch.outcome == "fail/effect" else None
-    for key in filter(None, (mismatch.own_key, mismatch.key, mismatch.alias, general)):
-        if key in known:
-            return known[key]
-    older = (known.get(each) for each in (mismatch.general_key, *sorted(mismatch.near)))
-    return next((each for each in older if each is not None and each.scenarios is None), None)
+    keys = [key for key in (mismatch.own_key, mismatch.key, mismatch.alias) if key]
+    alike = (
+        entry
+        for key in keys
+        for entry in known.values()
+        if entry.rule
+        and entry.signature == key.signature
+        and (entry.rule == key.rule or entry.scenarios is None)
+    )
+    return max(alike, key=lambda it: (it.is_tolerated_in(scenario), it.key in keys), default=None)
 
 
 def index_entries(entries: Iterable[KnownFailure]) -> KnownFailures:
@@ -252,7 +258,10 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
     Also complain if a cause that is listed for this scenario no longer occurs.
     """
-    entries = [(failure, matching_entry(failure.mismatch, known)) for failure in result.failures]
+    name = result.scenario.id
+    entries = [
+        (failure, matching_entry(failure.mismatch, name, known)) for failure in result.failures
+    ]
     matched = [entry for _, entry in entries if entry is not None]
     first = next(iter(matched), None)
     unknown = tuple(failure for failure, entry in entries if entry is None)
@@ -261,7 +270,7 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
         outcome = unknown[0].mismatch.outcome if unknown and result.behind else result.outcome
         return CheckedResult(result, first, outcome, unknown)
     for failure, entry in entries:
-        if entry is not None and not entry.is_tolerated_in(result.scenario.id):
+        if entry is not None and not entry.is_tolerated_in(name):
             return CheckedResult(result, entry, ELSEWHERE, (failure,))
         if entry is not None and today > entry.until:
             return CheckedResult(result, entry, expiry_message(entry), (failure,))
@@ -272,32 +281,12 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
     return CheckedResult(result, first)
 
 
-@dataclass(frozen=True, slots=True)
-class SharedDefect:
-    """A defect of a frontend that explains failures in several calls."""
-
-    name: str
-    """The name of the defective frontend that has the same defect, such as `D09`."""
-    text: str
-    """A one-sentence description of the defect."""
-    rule_id: str = ""
-    """The rule to report for this defect; if empty, the rule of its failures is used."""
-    cure: str = ""
-
-
-Mistakes = Mapping[CauseKey, SharedDefect]
-"""Maps failure causes to defects. Each of these defects explains several failures."""
-
-
 DAYS = 90
 """The number of days for which a newly written known failure is tolerated."""
 
 
 def known_failures_toml(
-    results: Sequence[CheckedResult],
-    defects: Mistakes,
-    before: Iterable[KnownFailure],
-    today: date,
+    results: Sequence[CheckedResult], before: Iterable[KnownFailure], today: date
 ) -> str:
     """Return the TOML text of a list of known failures that tolerates this run's failures.
 
@@ -306,47 +295,29 @@ def known_failures_toml(
     """
     earlier = index_entries(before)
     played = {each.result.scenario.id for each in results}
+    by_cause = grouped(
+        (failure.mismatch.key, (each.result.scenario.id, failure))
+        for each in results
+        for failure in each.result.failures
+    )
     not_seen_again = dict(earlier)
     lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
-    for group in group_by_defect(results, defects):
-        old_entries = [earlier_entry(each, earlier) for each in group]
-        # All causes of one defect share a reason and an expiry date, which the user may have set.
-        shared = next(filter(None, old_entries), None)
-        new_entries = []
-        for each, old in zip(group, old_entries, strict=True):
-            if old is not None:
-                not_seen_again.pop(old.key, None)
-            new_entries.append(build_entry(each, old, shared, played, today))
-        first, *others = new_entries
-        defect = defects.get(group[0].key)
-        text = summarise(group[0].failure.mismatch) if defect is None else defect.text
-        count = counted(len(frozenset().union(*(each.shown_by for each in group))), "scenario")
-        lines.append(f"\n# {printable(f'{text} ({count})')}\n{entry_toml(first, others)}")
-    still_listed = filter(
-        None, (without_played_scenarios(each, played) for each in not_seen_again.values())
-    )
-    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in still_listed)])
-
-
-def build_entry(
-    found: FoundCause,
-    old: KnownFailure | None,
-    shared: KnownFailure | None,
-    played: AbstractSet[str],
-    today: date,
-) -> KnownFailure:
-    """Build the known-failure entry for a failure cause that this run found.
-
-    It keeps the scenarios of the earlier entry `old` that were not played, and takes its reason,
-    issue and expiry date from `shared`, if given.
-    """
-    reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
-    until = today + timedelta(DAYS) if shared is None else shared.until
-    kept = old and without_played_scenarios(old, played)
-    names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
-    non_random = frozenset(each for each in names if not each.startswith(WALK))
-    rule_id, signature, rule = found.key
-    return KnownFailure(found.name, signature, reason, issue, until, rule_id, rule, non_random)
+    for (rule_id, signature, rule), shown in by_cause.items():
+        name, failure = min(shown, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
+        names = {scenario for scenario, _ in shown}
+        comment = f"{summarise(failure.mismatch)} ({counted(len(names), 'scenario')})"
+        entry = KnownFailure(name, signature, UNSAID, UNSAID, today + timedelta(DAYS))
+        old = matching_entry(failure.mismatch, name, earlier) or earlier.get(name)
+        if old is not None and (old.rule or old.signature == signature):
+            not_seen_again.pop(old.key, None)
+            entry = replace(old, id=name, signature=signature)
+            if kept := without_played_scenarios(old, played):
+                names |= kept.scenarios or {kept.id}
+        listed = frozenset(each for each in names if not each.startswith(WALK))
+        entry = replace(entry, clause=rule_id, rule=rule, scenarios=listed)
+        lines.append(f"\n# {printable(comment)}\n{entry_toml(entry)}")
+    still_listed = (without_played_scenarios(each, played) for each in not_seen_again.values())
+    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in still_listed if each)])
 
 
 def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
@@ -359,68 +330,12 @@ def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> K
     return replace(entry, id=min(names) if entry.id in played else entry.id, scenarios=names)
 
 
-@dataclass(frozen=True, slots=True)
-class FoundCause:
-    """A failure cause, with the shortest scenario that shows it, preferably not a random one."""
-
-    key: CauseKey
-    name: str
-    """The id of the scenario that is chosen to show this failure cause."""
-    failure: ShrunkFailure
-    shown_by: frozenset[str]
-    """The ids of all scenarios that show the cause."""
-
-
-def group_by_defect(
-    results: Iterable[CheckedResult], defects: Mistakes
-) -> Iterable[Sequence[FoundCause]]:
-    """Group the failure causes of a run by the defect that explains them.
-
-    In each group, non-random scenarios come first, and shorter runs before longer ones.
-    """
-    by_mistake = grouped((defects.get(it.key, it.key), it) for it in distinct_causes(results))
-    for group in by_mistake.values():
-        group.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
-    return by_mistake.values()
-
-
-def distinct_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
-    """Yield each failure cause with its shortest failing run, preferring non-random scenarios."""
-    shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
-    for each in results:
-        for failure in each.result.failures:
-            cause = failure.mismatch.key
-            shown.setdefault(cause, []).append((each.result.scenario.id, failure))
-    for key, group in shown.items():
-        best = min(group, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
-        yield FoundCause(key, *best, frozenset(name for name, _ in group))
-
-
-def earlier_entry(found: FoundCause, earlier: KnownFailures) -> KnownFailure | None:
-    """Return the entry for this failure in an earlier list of known failures, or None.
-
-    An entry matches by its cause, or else by its scenario and its signature.
-    """
-    by_scenario = earlier.get(found.name)
-    has_same_signature = by_scenario is not None and by_scenario.signature == found.key.signature
-    return matching_entry(found.failure.mismatch, earlier) or (
-        by_scenario if has_same_signature else None
-    )
-
-
-def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:
-    """Format an entry as TOML, together with the other causes of the same defect."""
+def entry_toml(entry: KnownFailure) -> str:
+    """Format an entry as TOML."""
     fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
     lines = [f"{name} = {toml_value(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")
     if entry.scenarios is not None:
         listed = (f"  {toml_value(each)}," for each in sorted(entry.scenarios))
         lines += [f"{SCENARIOS} = [", *listed, "]"]
-    also = [
-        ", ".join(f"{name} = {toml_value(getattr(each, name))}" for name in OF_ALSO)
-        + f", {SCENARIOS} = [{', '.join(map(toml_value, sorted(each.scenarios or ())))}]"
-        for each in others
-    ]
-    if also:
-        lines += [f"{ALSO} = [", *(f"  {{ {each} }}," for each in also), "]"]
     return "\n".join(["[[known]]", *lines, ""])

@@ -1,32 +1,16 @@
-"""Summarises a run: its failures by cause, its counts, and the level it reached.
+"""All that a run has found, which the verdict and every report are made from."""
 
-The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
-also the frontend's requests, and L3 also its state.
-
-A *profile* is a group of calls, and reaches the lowest level that any of its scenarios does. For
-example, if one scenario of `roll` leaves a wrong state and all of `core` pass, the run's *claim* is
-`L3 core; L2 roll`.
-"""
-
-import os
-import re
-import shlex
-import string
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from glob import escape
 from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.calls.calls import PROFILES
-from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.mismatches import (
-    DIFFERENCES,
     OUTCOMES,
     CallMismatch,
-    Outcome,
 )
 from malachi_model.checker.conform.frontend.playing.accepted import (
     NOTHING_ACCEPTED,
@@ -34,34 +18,33 @@ from malachi_model.checker.conform.frontend.playing.accepted import (
     FoundChange,
     Sighting,
 )
-from malachi_model.checker.conform.frontend.playing.suite_run import WALK, ShrunkFailure
 from malachi_model.checker.conform.frontend.results import known_failures
-from malachi_model.checker.conform.frontend.results.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.results.causes import (
+    UNDETERMINED,
+    FailureGroup,
+    SharedDefect,
+    find_known_bugs,
+    group_by_cause,
+    is_failure,
+)
+from malachi_model.checker.conform.frontend.results.claims import (
+    claim_in_words,
+    claim_of_run,
+    profile_levels,
+)
 from malachi_model.checker.conform.frontend.results.hashes import (
-    PLACEMENT,
-    POSITION,
-    RING,
     causes_of_hashes,
 )
 from malachi_model.checker.conform.frontend.results.known_failures import (
     CheckedResult,
-    Mistakes,
-    SharedDefect,
 )
-from malachi_model.checker.conform.frontend.results.open_bugs import entries_to_declare
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
-from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
-from malachi_model.checker.conform.frontend.scenarios.scenarios import (
-    profiles_in_name,
-    shipped_names,
-    shipped_scenario,
-)
 from malachi_model.checker.conform.source.changes import commits_behind
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.verdicts import (
     Failed,
     Item,
@@ -69,133 +52,8 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.releases import Release
-from malachi_model.spec.clauses import sentence_of
 
-
-def claim_of_run(
-    shown: Iterable[tuple[str | None, Sequence[str]]],
-    seen: Collection[str],
-    *,
-    is_whole: bool = True,
-) -> str:
-    """Return the claim of a run: the conformance level that each profile passed.
-
-    The claim also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
-    that ship)`. For an interrupted run it begins with `partial`. Programs read this form in stored
-    reports; people get `claim_in_words`.
-
-    `shown` holds, for each scenario, the level that it passed and its profiles (groups). `seen`
-    holds the ids of the scenarios that were played.
-    """
-    levels = list(shown)
-    text = format_claim(levels)
-    if not is_whole:
-        return f"partial ({text} of what was played)"
-    claimed_profiles = {
-        profile for profile, level_index in profile_levels(levels).items() if level_index >= 0
-    }
-    required = {
-        name
-        for name in shipped_names()
-        if claimed_profiles.issuperset(
-            profiles_in_name(name) or shipped_scenario(name).reported_profiles
-        )
-    }
-    played = required.intersection(seen)
-    if played == required:
-        return text
-    return f"{text} (of a selection: {len(played)} of the {len(required)} scenarios that ship)"
-
-
-def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
-    """Format the level that each profile (group of scenarios) passed, such as `L1 core`.
-
-    `shown` holds the level that each scenario passed, with the scenario's profiles.
-    """
-    reached = profile_levels(shown)
-    phrases = []
-    for level_index in range(len(LEVELS) - 1, -1, -1):
-        names = [one for one in PROFILES if reached.get(one) == level_index]
-        if names:
-            phrases.append(f"{LEVELS[level_index]} {'+'.join(names)}")
-    return "; ".join(phrases) or "nothing"
-
-
-PARTIAL = re.compile(r"partial \((.*) of what was played\)")
-SELECTION = re.compile(r"(.*) \(of a selection: (\d+) of the (\d+) scenarios that ship\)")
-REACHED = re.compile(r"(L\d) ([a-z+]+)")
-
-
-def claim_in_words(claim: str) -> str:
-    """Reword a stored claim for people: `L2 core+plan` becomes `L2 in core, plan`.
-
-    It takes a string because stored reports have only that. An unknown form is returned unchanged.
-    """
-    if found := PARTIAL.fullmatch(claim):
-        return f"unknown, as the run did not finish (until then: {claim_in_words(found[1])})"
-    if found := SELECTION.fullmatch(claim):
-        ran = f"{found[2]} of the {found[3]} standard scenarios of the passed profiles ran"
-        return f"{claim_in_words(found[1])} (a partial test: {ran})"
-    if claim == "nothing":
-        return "none"
-    return REACHED.sub(lambda each: f"{each[1]} in {each[2].replace('+', ', ')}", claim)
-
-
-def profile_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
-    """Map each profile to the index of the highest level that all its scenarios passed, or to -1.
-
-    `shown` holds the level that each scenario passed, with the scenario's profiles.
-    """
-    reached: dict[str, int] = {}
-    for level, profiles in shown:
-        level_index = next((at for at, one in enumerate(LEVELS) if one == level), -1)
-        for profile in profiles:
-            reached[profile] = min(reached.get(profile, len(LEVELS)), level_index)
-    return reached
-
-
-PROGRAM = ("malachi-model", "conform", "run")
-
-
-@dataclass(frozen=True, slots=True)
-class Rerun:
-    """The `conform run` command line of a run, without its selection of scenarios."""
-
-    options: tuple[str, ...] = ()
-    """The options that change a scenario's result, or that say where its file is."""
-    adapter: tuple[str, ...] = ()
-    """The arguments that name the adapter, at the end of the command."""
-
-    def command_for(self, scenario: str) -> str:
-        """Return the command line that plays only this scenario."""
-        # `--only` takes patterns, and the name of a file may look like one.
-        only = ("--only", escape(scenario))
-        return shell_command((*PROGRAM, *self.options, *only, *self.adapter))
-
-
-def shell_command(words: Iterable[str]) -> str:
-    """Join words into a shell command on one line, with unprintable characters escaped."""
-    return " ".join(
-        shlex.quote(each) if each.isprintable() else quote_with_escapes(each) for each in words
-    )
-
-
-def quote_with_escapes(word: str) -> str:
-    """Quote a word that has control characters, using the shell's `$'...'` syntax."""
-    kept = frozenset(string.printable.encode()) - frozenset(b"\t\n\r\x0b\x0c\\'")
-    escapes = (chr(one) if one in kept else f"\\x{one:02x}" for one in os.fsencode(word))
-    return f"$'{''.join(escapes)}'"
-
-
-PLACES = 2
-"""The maximum number of differing fields that are printed for one failure cause."""
-CRASHES = 3
-"""The maximum number of distinct exceptions that are printed for one failure cause."""
 COMMITS = 3
-MENDED = "Take the entry off the list, or let --write-known write the list again."
-"""The advice to print for a known failure that no longer occurs."""
-UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
-"""The outcomes that are neither a pass nor a failure of the frontend."""
 HARM, CHANGED = "harm", "changed"
 """The kinds of failure: a run shows what a client suffers, or a call only differs."""
 
@@ -247,215 +105,6 @@ class SearchResults(NamedTuple):
 NO_SEARCH = SearchResults()
 
 
-@dataclass(frozen=True, slots=True)
-class FailingScenario:
-    """The result of one scenario in which a failure cause occurs."""
-
-    weighed: CheckedResult
-    failure: ShrunkFailure | None = None
-
-    @property
-    def id(self) -> str:
-        """The id of the scenario."""
-        return self.weighed.result.scenario.id
-
-    @property
-    def step_count(self) -> int:
-        """The number of steps of the failing run, or of the whole scenario if there is none."""
-        steps = () if self.failure is None else self.failure.steps
-        return len(steps or self.weighed.result.scenario.steps)
-
-    @property
-    def is_random(self) -> bool:
-        """Whether the scenario was generated at random."""
-        return self.id.startswith(WALK)
-
-    @property
-    def is_behind(self) -> bool:
-        """Whether the scenario had already failed in an earlier step."""
-        return any(self.failure is later for later in self.weighed.unknown[1:])
-
-    @property
-    def rule_id(self) -> str:
-        """The rule that the first wrong call breaks; empty if there is none."""
-        return self.failure.mismatch.first.rule_id if self.failure else ""
-
-    @property
-    def misapplied(self) -> bool:
-        """Whether the frontend's view has applied a command wrongly."""
-        return bool(self.failure and self.failure.mismatch.first.rule_id_of_symptom)
-
-    @property
-    def complaint(self) -> str:
-        """What the list of known failures has against the result; empty for a new failure."""
-        return "" if self.weighed.complaint in OUTCOMES else self.weighed.complaint
-
-
-@dataclass(frozen=True, slots=True)
-class FailureGroup:
-    """All failing scenarios that share one cause."""
-
-    title: str
-    """A one-sentence description of the cause."""
-    shown: tuple[FailingScenario, ...]
-    """The scenarios in which the cause occurs, the one that shows it best first."""
-    mistake: SharedDefect | None = None
-
-    @property
-    def first(self) -> FailingScenario:
-        """The failing scenario that shows the cause best."""
-        return self.shown[0]
-
-    @property
-    def mismatch(self) -> CallMismatch | None:
-        """The mismatch in that scenario, or None."""
-        return None if self.first.failure is None else self.first.failure.mismatch.first
-
-    @property
-    def rule_id(self) -> str:
-        """The rule of the known mistake, else the one that most failures break, else empty."""
-        if self.mistake is not None and self.mistake.rule_id:
-            return self.mistake.rule_id
-        return self.first.rule_id
-
-    @property
-    def advice(self) -> str:
-        """Advice on how to fix this failure cause; empty if there is none."""
-        return "" if self.mistake is None else self.mistake.cure
-
-    @property
-    def scenario_count_text(self) -> str:
-        """The number of scenarios as a phrase, such as `7 scenarios`."""
-        count = counted(len(self.shown), "scenario")
-        return f"later in {count}" if self.first.is_behind else count
-
-    @property
-    def crash_messages(self) -> tuple[str, ...]:
-        """The frontend's first few distinct exception texts, then a count of the rest."""
-        mismatches = (each.failure.mismatch for each in self.shown if each.failure is not None)
-        texts = dict.fromkeys(each.text for each in mismatches if each.outcome == "fail/crash")
-        more = len(texts) - CRASHES
-        rest = [f"and {counted(more, 'other exception')}"] if more > 0 else []
-        return (*list(texts)[:CRASHES], *rest)
-
-    @property
-    def is_change(self) -> bool:
-        """Whether calls only differ, so that `--accept` can accept them."""
-        checked, failure = self.first.weighed, self.first.failure
-        if failure is None:
-            return not checked.result.is_as_accepted
-        return failure.mismatch.outcome in DIFFERENCES and is_ordinary_failure(checked)
-
-    def lines(self, rerun: Rerun, *, guesses: bool = True) -> Iterator[str]:
-        """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
-        mismatch = self.mismatch
-        known = self.first.weighed.known
-        if mismatch is None and known is not None:
-            yield f"It was known as `{known.signature}`. {MENDED}"
-        if self.rule_id:
-            yield f"{self.rule_id}: {sentence_of(self.rule_id)}"
-            if self.advice or guesses:
-                yield self.advice or mismatches.harm_sentence(self.rule_id)
-        if self.first.weighed.result.note:
-            yield self.first.weighed.result.note
-        if mismatch is not None and not self.title.startswith(
-            text := mismatches.summarise(mismatch)
-        ):
-            yield f"here: {text}"
-        yield from self.crash_messages
-        if mismatch is not None:
-            yield from map(mismatches.difference_in_words, mismatch.places[:PLACES])
-        others = {one.rule_id for one in self.shown if one.misapplied == self.first.misapplied}
-        if others := others - {"", self.rule_id, self.first.rule_id}:
-            yield f"its other scenarios break {', '.join(sorted(others))}"
-        yield f"See it again: {rerun.command_for(self.first.id)}"
-
-
-def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple[FailureGroup, ...]:
-    """Group the unexpected results by cause, the cause with the most scenarios first."""
-    failing = [
-        FailingScenario(result, failure)
-        for result in checked
-        if is_failure(result)
-        for failure in result.unknown or (None,)
-    ]
-    firsts = [one.failure.mismatch.first for one in failing if one.failure]
-    blamed = {first.command for first in firsts if first.rule_id_of_symptom}
-    traits = [{(one.complaint, it) for it in _traits(one, defects, blamed)} for one in failing]
-    causes = grouped(zip(mismatches.common_causes(traits), failing, strict=True))
-    groups = (_as_group(scenarios, defects) for scenarios in causes.values())
-    return tuple(sorted(groups, key=lambda group: (group.first.is_behind, -len(group.shown))))
-
-
-def _traits(scenario: FailingScenario, defects: Mistakes, blamed: set[str]) -> set[object]:
-    """Return the traits of a failure. Failures that share one have the same cause.
-
-    `blamed` has the commands that the frontend is known to misapply.
-    """
-    if scenario.failure is None:  # such as a known failure that passes
-        return {scenario.weighed.known and scenario.weighed.known.key}
-    first, defect = scenario.failure.mismatch.first, _defect_of(scenario, defects)
-    if defect is not None and defect.rule_id:  # A probe has confirmed it.
-        return {defect}
-    if first.outcome not in DIFFERENCES:  # A wrong result must not hide a crash or a timeout.
-        return {defect or (first.op, first.outcome)}
-    if first.command in blamed:
-        applying = f"applying {first.command}"
-        is_blamed = bool(first.rule_id_of_symptom)
-        return {applying, first.rule_id, (first.op, first.rule_id)} if is_blamed else {applying}
-    # A seeded defect that reproduces a failure tells it from other mistakes in the same call.
-    return mismatches.traits_of(first) - {first.op} | {defect or first.op}
-
-
-def _defect_of(scenario: FailingScenario, defects: Mistakes) -> SharedDefect | None:
-    """Return the defect that explains a failure, if there is one."""
-    if scenario.failure is None:
-        return None
-    mismatch = scenario.failure.mismatch
-    defect = defects.get(mismatch.key)
-    # A seeded defect is only a guess from the late symptom, whereas a wrong hash was measured.
-    is_traced = mismatch.earlier is not None or mismatch.rule_id_of_symptom
-    return None if is_traced and defect not in {PLACEMENT, POSITION, RING} else defect
-
-
-def _as_group(failing: list[FailingScenario], defects: Mistakes) -> FailureGroup:
-    """Describe one cause by its shortest failure of the rule that it breaks most often."""
-    # A scenario counts only for its first failure, unless that would hide a cause.
-    counting = [one for one in failing if not one.is_behind] or failing
-    rules = Counter(one.rule_id for one in [it for it in counting if it.misapplied] or counting)
-    counting.sort(key=lambda one: (-rules[one.rule_id], one.step_count, one.is_random))
-    shown = tuple(alike[0] for alike in grouped((one.id, one) for one in counting).values())
-    first = shown[0]
-    explaining = {_defect_of(one, defects) for one in shown}
-    defect = explaining.pop() if len(explaining) == 1 else None
-    if defect is not None:
-        title = f"{defect.text} ({first.complaint})" if first.complaint else defect.text
-    else:
-        title = result_title(first.weighed, first.failure)
-    return FailureGroup(title, shown, defect)
-
-
-def is_failure(checked: CheckedResult) -> bool:
-    """Return whether a result makes the run fail."""
-    return not checked.is_expected and checked.result.outcome not in UNDETERMINED
-
-
-def is_ordinary_failure(checked: CheckedResult) -> bool:
-    """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
-    return checked.complaint in OUTCOMES and checked.result.outcome != "flaky"
-
-
-def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:
-    """Return a one-sentence title for an unexpected result."""
-    if failure is None:
-        is_known = checked.known is not None
-        return (
-            f"{checked.result.scenario.id} {checked.complaint}" if is_known else checked.complaint
-        )
-    text = mismatches.summarise(failure.mismatch.first)
-    return text if is_ordinary_failure(checked) else f"{text} ({checked.complaint})"
-
-
 @dataclass(frozen=True)
 class Summary:
     """All results of a run, compared with the known failures."""
@@ -483,8 +132,6 @@ class Summary:
     """The options that match no scenario, such as `--only roll-typo`."""
     repairs: tuple[str, ...] = ()
     """The repairs that the user required of the frontend."""
-    probed: ProbeResults | None = None
-    """The results of the scenarios that detect repairs; None if the run reports no bugs."""
     hashes: tuple[SharedDefect, ...] = ()
     """The defects found if the frontend declares Erlang's `phash2` but uses another hash."""
     listed: tuple[known_failures.KnownFailure, ...] = ()
@@ -499,10 +146,8 @@ class Summary:
     unseen: tuple[Untested, ...] = ()
     """The declared fixes that the scenarios could not see."""
     fixed: DeclaredFixes = NO_FIXES
-    detected: tuple[str, ...] = ()
-    """The repairs and fixes that the frontend has shown without declaring them."""
-    undeclared: tuple[str, ...] = ()
-    """The bugs whose option A would explain some failures, but is not in `fixed`."""
+    undeclared: str = ""
+    """The setting or the option with which failed scenarios would pass."""
     release: Release | None = None
     """The release whose protocol the frontend had to follow; None for the documented one."""
     stopped_by: str = ""
@@ -537,12 +182,6 @@ class Summary:
         )
 
     @property
-    def to_declare(self) -> list[str]:
-        """The entries of `fixed` for those of our fixes that the frontend seems to have."""
-        found = entries_to_declare(self.detected, self.fixed.repairs) if self.is_today else []
-        return self.fixed.without_own_ways(found)
-
-    @property
     def guesses(self) -> bool:
         """Whether a report says what harm a difference might do, since no search has shown it."""
         return not self.search.has_run
@@ -563,16 +202,11 @@ class Summary:
         return sorted(self.exports.difference(*(each.result.ran for each in self.weighed)))
 
     @cached_property
-    def shared_defects(self) -> Mistakes:
-        """A map from failure causes to defects that explain them, found by replaying the runs."""
-        level = next(each for each in LEVELS if each == self.level)
-        hashed = causes_of_hashes(self.hashes, [each.result for each in self.weighed])
-        return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}
-
-    @cached_property
     def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
-        groups = group_by_cause(self.weighed, self.shared_defects)
+        results = [each.result for each in self.weighed]
+        defects = {**find_known_bugs(results), **causes_of_hashes(self.hashes, results)}
+        groups = group_by_cause(self.weighed, defects)
         # A wrong hash can cause any other failure, so it has to be fixed first.
         return tuple(sorted(groups, key=lambda group: group.mistake not in self.hashes))
 

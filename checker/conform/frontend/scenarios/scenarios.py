@@ -63,8 +63,8 @@ class Scenario:
     """The profiles (groups of calls) that it tests; if empty, they are derived from its calls."""
     path: Path | None = None
     """The user's file from which the scenario was read, if any."""
-    demanded: frozenset[str] = frozenset()
-    """The repairs that a frontend must follow in this scenario."""
+    repair: str = ""
+    """The repair whose probe this is, if any."""
     may_be_tamed: bool = False
     """Whether impossible inputs may be removed from this scenario before it is played.
 

@@ -40,8 +40,8 @@ from malachi_model.checker.conform.frontend.checking.refreshes import Refresh
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import (
     FETCH,
+    DeclaredProtocol,
     LocalFixes,
-    Repairs,
     apply_to_view,
     bring_through,
     fix_wrappers,
@@ -284,7 +284,7 @@ def todays_adapter(
     today: Today, repairs: Collection[str] = (), fixes: LocalFixes = ()
 ) -> ReferenceAdapter:
     """Return an adapter for the reference of today's Malachi, with some repairs and fixes."""
-    protocol = Repairs(fixes=tuple(fix for fix in fixes if fix.is_demanded), today=today)
+    protocol = DeclaredProtocol(fixes=tuple(fix for fix in fixes if fix.is_demanded), today=today)
     operations = {
         op: wrap_operation(operation, protocol.forms_of(op, repairs)[0])
         for op, operation in OPERATIONS.items()

@@ -13,7 +13,7 @@ from malachi_model.checker.calls.environment import (
 )
 from malachi_model.checker.calls.recording_codecs import codec_for
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
-from malachi_model.checker.conform.frontend.checking.variants import Repairs
+from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
 from malachi_model.checker.json_codecs.terms import (
     Term,
     field,
@@ -62,7 +62,7 @@ def parse_call(event: LogEvent) -> LoggedCall:
     repairs, release = event.header.repairs, event.header.release
     if repairs or release:
         today = None if release is None else Today(release=release)
-        logged.repairs = Repairs(demanded=repairs, today=today)
+        logged.protocol = DeclaredProtocol(today, repairs, has_any_trial_fix=True)
     if "effects" in line:
         for effect in log_format.effects_in(line):
             if effect.get("kind") == "policy":

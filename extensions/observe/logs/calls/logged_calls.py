@@ -33,11 +33,11 @@ from malachi_model.checker.conform.frontend.checking import behaviours, mismatch
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     PossibleState,
     predict_once,
-    remedied_calls,
 )
 from malachi_model.checker.conform.frontend.checking.orders import reordered_calls
 from malachi_model.checker.conform.frontend.checking.steps import EPOCH
-from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
+from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
 from malachi_model.checker.json_codecs.terms import Term
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.extensions.observe.logs.formats.log_format import (
@@ -59,6 +59,7 @@ UNSAID = "(absent)"
 """Stands for a reply or a request that the log does not have."""
 SHOWN_EQUAL = 4
 """If more leading items of two lists agree, a report leaves them out to show the difference."""
+UNDECLARED = DeclaredProtocol(has_any_trial_fix=True)
 UNANSWERED = Failed("never asked")
 NO_POLICIES: Map[PolicyName, TopicPolicy] = Map()
 WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
@@ -82,7 +83,7 @@ class LoggedCall:
     """
     brings_view: bool = False
     """Whether the log shows that the frontend got a new view with the reply to a command."""
-    repairs: Repairs = NONE
+    protocol: DeclaredProtocol = UNDECLARED
     authorities: Sequence[View] = ()
     """The control plane's state before the call and after each command; empty if unknown."""
 
@@ -192,12 +193,12 @@ def replay_on_reference(frontend: Frontend, logged: LoggedCall) -> Answered | No
 
     Returns None if the reference's effects differ from the logged ones.
     """
-    if logged.repairs.today:
+    if logged.protocol.today:
         usual = next(allowed_behaviours(frontend, logged))
         return None if effects_mismatch(usual, logged) else (usual.front, usual.reply)
     replay, call = Replay(logged), CALLS[logged.op]
     try:
-        if repairs := logged.repairs.demanded:
+        if repairs := logged.protocol.repairs:
             repaired = with_repair_changes(OPERATIONS[logged.op], repairs)
             found = repaired.run(frontend, {**call.later, **logged.args}, replay)
         else:
@@ -237,7 +238,7 @@ def judge_call(
     is_determined = len(frontends) == 1 and ((check and is_whole) or CALLS[logged.op].is_query)
     if (
         is_determined
-        and not logged.repairs
+        and not logged.protocol
         and (found := replay_exactly(frontends[0], logged, check))
     ):
         return [found]
@@ -255,7 +256,7 @@ def judge_call(
             failures.append((2, mismatch))
         elif behaviour.front not in fitting:
             fitting.append(behaviour.front)
-            if is_determined and logged.repairs:
+            if is_determined and logged.protocol:
                 break
     if fitting:
         return fitting
@@ -267,7 +268,7 @@ def allowed_variations(op: str) -> str:
     """Return a phrase naming the freedoms and remedies that let a call vary from the reference."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     counterexamples = sorted(
-        {name for each in remedied_calls().get(op, ()) for name in each.counterexamples}
+        {name for fix in trial_fixes() if fix.changes(op) for name in fix.names}
     )
     named = ("the freedom", freedoms), ("the experimental fix for", counterexamples)
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
@@ -277,21 +278,21 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = logged.authorities[0] if logged.authorities else frontend.view
     backend = Backend(
-        logged.mode, authority, policies=logged.policies, repairs=logged.repairs.of_plane
+        logged.mode, authority, policies=logged.policies, repairs=logged.protocol.of_plane
     )
     asked = behaviours.CallInput(
         OPERATIONS[logged.op], logged.args, tuple(injected_answers(logged)), EPOCH
     )
-    repairs = logged.repairs
+    protocol = logged.protocol
     state = PossibleState(frontend)
     if logged.op not in READS.calls:
-        usual = behaviours.allowed_behaviours(asked, state, backend, predict_once, repairs)
+        usual = behaviours.allowed_behaviours(asked, state, backend, predict_once, protocol)
         requests = [effect for effect, _ in logged.effects]
         reordered = (
             behaviour
             for call in reordered_calls(asked, frontend, backend, requests, logged.reply)
             for behaviour in behaviours.allowed_behaviours(
-                call, state, backend, predict_once, repairs
+                call, state, backend, predict_once, protocol
             )
         )
         yield from with_fallback(usual, reordered, logged)
@@ -306,11 +307,10 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
     reads = [
         pages.StoreRead(one, got) for one, got in logged.effects if isinstance(one, ReadEffect)
     ]
-    made = [read.effect for read in reads]
     predict = partial(replay_read, reads)
-    usual = behaviours.allowed_behaviours(asked, state, backend, predict, repairs, made)
+    usual = behaviours.allowed_behaviours(asked, state, backend, predict, protocol)
     stores = partial(LoggedStores, backend, reads)
-    resized = pages.allowed_pages(asked, frontend, repairs, seen_page(logged), reads, stores)
+    resized = pages.allowed_pages(asked, frontend, protocol, seen_page(logged), reads, stores)
     yield from with_fallback(usual, resized, logged)
 
 

@@ -134,7 +134,7 @@ def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) ->
     logged, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
         return None
-    if logged.repairs or (op in LEAST and not is_documented(op, logged.args)):
+    if logged.protocol or (op in LEAST and not is_documented(op, logged.args)):
         return None  # a repair or a release may remember earlier calls
     if op in PRODUCES:
         call.options = options or logged_options(event)

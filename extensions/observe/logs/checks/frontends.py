@@ -25,7 +25,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     rule_id_of_state,
 )
 from malachi_model.checker.conform.frontend.checking.variants import (
-    Repairs,
+    DeclaredProtocol,
     missing_repair,
     repair_wrappers,
 )
@@ -164,7 +164,7 @@ class FrontendLog:
         prepared = event.prepared
         call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, logged)
         op, before = logged.op, call.before
-        if logged.repairs:
+        if logged.protocol:
             call.front = self._with_memory(event, logged, call.front)
         if change := self._last.compare_stamp(event, before, self._learned):
             mismatch, earlier = change
@@ -261,14 +261,14 @@ class FrontendLog:
         self, frontend: Frontend, logged: LoggedCall, check: StateCheck | None
     ) -> None:
         """Note each repair without which the reference would not have made this call as logged."""
-        demanded, shown = logged.repairs.demanded, self._report.shown_repairs
+        demanded, shown = logged.protocol.repairs, self._report.shown_repairs
         if not demanded:
             return
         unshown = [each for each in demanded - shown if repair_wrappers(logged.op, {each})]
         if not unshown or not logged_calls.replay_exactly(frontend, logged, check):
             return
         for name in unshown:
-            without = replace(logged, repairs=replace(logged.repairs, demanded=demanded - {name}))
+            without = replace(logged, protocol=logged.protocol.without({name}))
             if not logged_calls.replay_exactly(frontend, without, check):
                 shown.add(name)
 
@@ -298,12 +298,12 @@ class FrontendLog:
             if repair_wrappers(logged.op, event.header.repairs) and not self._is_memory_whole:
                 return missing_data or "a repair may remember calls that the log does not show"
 
-            def is_allowed_with(fewer: Repairs) -> bool:
+            def is_allowed_with(fewer: DeclaredProtocol) -> bool:
                 """Return whether the call is allowed for a frontend with only these repairs."""
-                judged = logged_calls.judge_call(frontends, replace(logged, repairs=fewer), check)
+                judged = logged_calls.judge_call(frontends, replace(logged, protocol=fewer), check)
                 return isinstance(judged, list)
 
-            repair = missing_repair(logged.repairs, logged.op, is_allowed_with)
+            repair = missing_repair(logged.protocol, logged.op, is_allowed_with)
             return missing_data or outcome._replace(rule_id=(repair or outcome).rule_id)
         if not missing_data and not any(
             logged_calls.replay_exactly(each, logged, check) for each in frontends

@@ -10,8 +10,9 @@ from dataclasses import replace
 import pytest
 
 from extensions.observe.tests.support.more_brokers import ONE_TOO_FAR
-from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
+from malachi_model.checker.calls.operations import OPERATIONS, with_rules
 from malachi_model.checker.conform.frontend.checking.session import KEY
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     FaultyBroker,
@@ -192,7 +193,8 @@ def test_a_run_with_a_segment_of_negative_length_is_played_to_its_end():
 
 @pytest.mark.slow
 def test_a_broker_that_fixes_known_bugs_has_no_mismatch():
-    calls = {op: several[-1].operation.run for op, several in remedied_calls().items()}
+    rules = {op: rule for fix in trial_fixes() for op, rule in fix.rules.items()}
+    calls = {op: with_rules(OPERATIONS[op], rule).run for op, rule in rules.items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
 
     assert [each.mismatch for each in runs] == [None] * 3

@@ -115,9 +115,8 @@ def test_the_recorder_logs_the_options_that_placed_a_segment(played):
 def test_the_recorder_counts_the_calls_that_it_does_not_log(played):
     events = [each for each in lines_of(played[0] / "frontends.jsonl") if "event" in each]
 
-    # Three probes of the control plane come first. Each heals once.
-    assert events[0]["unlogged"] == {"heal": 3}
-    assert any(each["unlogged"]["heal"] > 6 for each in events)
+    assert events[0]["unlogged"] == {"heal": 0}
+    assert any(each["unlogged"]["heal"] > 3 for each in events)
 
 
 def test_the_recorder_turns_telemetry_into_events_by_its_table(played):

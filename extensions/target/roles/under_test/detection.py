@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.results.summary import PROGRAM, shell_command
+from malachi_model.checker.conform.frontend.results.rerun import PROGRAM, shell_command
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import (
