@@ -162,6 +162,19 @@ def test_a_default_budget_excuses_only_the_harms_of_the_reference(quirks, kind):
     assert result.has_known_bugs == (kind is Passed)
 
 
+@pytest.mark.long
+def test_a_frontend_that_learns_sooner_is_not_blamed_for_an_open_bug():
+    configure("today", "v0.30.0", protocol="v0.28.3")  # it learns from a refused registration
+    selection = select(configured(CONFIG), ["machine:write=4,close=2"], None, ())
+    budget = selection.budgets[0]._replace(excused="the reference's harms", is_default=True)
+
+    with AdapterSearch(selection.setup) as engine:
+        result = engine.search(budget)
+
+    assert isinstance(result.item, Passed)
+    assert result.has_known_bugs
+
+
 @pytest.mark.parametrize(
     ("quirks", "expected", "words"),
     [
