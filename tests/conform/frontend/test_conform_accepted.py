@@ -147,6 +147,20 @@ def test_a_later_change_gets_an_entry_of_its_own_and_the_earlier_keeps_its_reaso
     ]
 
 
+@pytest.mark.parametrize(("other_rule", "entries"), [("PRD-17", 1), ("PLC-8", 2)])
+def test_changes_of_one_call_share_an_entry_only_within_a_chapter(other_rule, entries):
+    (change,) = played(frontend(record_seal=skipping(1)), SEALING, TAKING).changes
+    sightings = [
+        Sighting(
+            replace(SEALING, id=rule),
+            replace(change, mismatch=replace(change.mismatch, rule_id=rule)),
+        )
+        for rule in ("PRD-15", other_rule)
+    ]
+
+    assert len(TAKING.found_in(sightings)) == entries
+
+
 def test_a_known_failure_is_not_accepted():
     taking = replace(TAKING, known=frozenset({"fail/state record_seal state.sequences"}))
 

@@ -158,12 +158,12 @@ NOTHING_ACCEPTED = Acceptance()
 
 
 def _by_cause(sightings: Sequence[Sighting]) -> Iterable[list[Sighting]]:
-    """Group differences as the report groups failures.
+    """Group differences much as the report groups failures.
 
     One that never comes first in a scenario follows from hidden state, such as a read horizon that
     an earlier change has moved. So it joins the first difference of its scenario.
     """
-    traits = [mismatches.traits_of(it.change.mismatch) for it in sightings]
+    traits = [_traits_of(it.change.mismatch) for it in sightings]
     causes = mismatches.common_causes(traits)
     first: dict[str, object] = {}
     for sighting, cause in zip(sightings, causes, strict=True):
@@ -173,6 +173,15 @@ def _by_cause(sightings: Sequence[Sighting]) -> Iterable[list[Sighting]]:
         (cause if cause in leading else first[sighting.scenario.id], sighting)
         for sighting, cause in zip(sightings, causes, strict=True)
     ).values()
+
+
+def _traits_of(mismatch: mismatches.CallMismatch) -> set[object]:
+    """One release may change both where a produce places a segment and how it retries.
+
+    Each needs its own reason, so a call joins only the rules of one chapter.
+    """
+    chapter, _, _ = mismatch.rule_id.partition("-")
+    return mismatches.traits_of(mismatch) - {mismatch.op} | {(mismatch.op, chapter)}
 
 
 def read_accepted(path: Path) -> tuple[AcceptedChange, ...]:
