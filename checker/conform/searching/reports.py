@@ -37,8 +37,9 @@ ADD_A_DIGEST = (
 )
 ADVICE_FOR_KIND = {
     GROWING: (
-        "If it is a counter that changes no reply or request, leave it out of the adapter's digest."
-        " If only its first values matter, put it there with an upper bound."
+        "If it is a counter that changes no reply or request, leave it out of the adapter's digest"
+        " (`ignored_fields` in a binding). If only its first values matter, put it there with an"
+        " upper bound."
     ),
     "hidden state": (
         "Let the digest cover all that a frontend holds, and let a fork share nothing. A function"

@@ -76,6 +76,14 @@ MISFITS = {
         ("control.ex", "{:delete_segment, segment}", "{:delete_segment, segment, :force}"),
         "`delete_segment`: `plain_command` does not translate {:delete_segment",
     ),
+    "another refusal": (
+        ("metadata.ex", "{:error, :already_exists}", "{:error, {:already_exists, :since_long}}"),
+        "`create_topic`: `plain_refusal` and `own_refusal` do not translate {:already_exists",
+    ),
+    "a clock in a new field": (
+        ("rolling.ex", "      fence_sent_at: nil\n", "fence_sent_at: nil, at: System.os_time()"),
+        "the same calls leave another `at` each time",
+    ),
 }
 """Changes of a signature, each with the words that name it."""
 JOURNALS = ("cache-a-journal-*", "cache-own-commands-*", "cache-a-replay-sends-nothing")

@@ -22,4 +22,4 @@ compile.("build")
 Conform.Build.load()
 
 Enum.each(~w(runtime json write given journal views wire log effects calls state), compile)
-Enum.each(~w(preflight held coverage serve), compile)
+Enum.each(~w(held preflight coverage serve), compile)

@@ -58,7 +58,8 @@ defmodule Conform.Effects do
   def command_fun(%{wire: nil} = effects) do
     fn view, topic, command ->
       Write.command(Binding.plain_command(command))
-      {_view, reply} = call(:command, [view, topic, command])
+      {next, reply} = call(:command, [view, topic, command])
+      check_refusal(next, topic, command)
       noted(applied(effects, view, topic, command, noted(reply, effects)), effects)
     end
   end
@@ -77,6 +78,16 @@ defmodule Conform.Effects do
         end
 
       {Views.after_reply(view, plain, reply), reply}
+    end
+  end
+
+  # The checkout refuses most commands when they come twice. If that refusal does not survive the
+  # way to the harness and back, the broker would be tested on replies that it no longer gets.
+  defp check_refusal(view, topic, command) do
+    with {_view, {:error, reason} = own} <- call(:command, [view, topic, command]),
+         plain = Given.answer(Json.read(IO.iodata_to_binary(Write.error(reason)))),
+         false <- with_details(plain, fn -> view end, topic, command) == own do
+      raise "`plain_refusal` and `own_refusal` do not translate #{inspect(reason, limit: 4)}"
     end
   end
 

@@ -27,6 +27,22 @@ defmodule Conform.Held do
 
   defp plain(term, numbers), do: map_parts(term, numbers, &plain/2)
 
+  @doc "The fields in which two brokers hold different numbers, unless the binding ignores them."
+  def unequal_fields(one, other) do
+    Enum.uniq(Keyword.keys(numbers(one) -- numbers(other))) -- Conform.Binding.ignored_fields()
+  end
+
+  defp numbers(map) when is_map(map) do
+    Enum.flat_map(Map.to_list(map), fn
+      {name, number} when is_atom(name) and is_integer(number) -> [{name, number}]
+      {_key, value} -> numbers(value)
+    end)
+  end
+
+  defp numbers([first | rest]), do: numbers(first) ++ numbers(rest)
+  defp numbers(tuple) when is_tuple(tuple), do: numbers(Tuple.to_list(tuple))
+  defp numbers(_other), do: []
+
   @doc "A copy that shares no table with it."
   def copy(broker), do: elem(copy(broker, %{}), 0)
 

@@ -10,7 +10,7 @@ defmodule Conform.Preflight do
   leaves the rest to be compared.
   """
 
-  alias Conform.{Binding, Build, Calls, Effects, Runtime, State, Views, Write}
+  alias Conform.{Binding, Build, Calls, Effects, Held, Runtime, State, Views, Write}
   @compile {:no_warn_undefined, Conform.Binding}
 
   defstruct [:effects, :patterns, misfits: [], opaque: []]
@@ -80,7 +80,8 @@ defmodule Conform.Preflight do
          effects = %{effects | form: replicate_form(effects)},
          {:ok, broker} <- filled_broker(effects),
          effects = %{effects | patterns: patterns(broker)},
-         [] <- Enum.flat_map(Calls.ops(), &misfits(&1, broker, effects)) do
+         [] <- Enum.flat_map(Calls.ops(), &misfits(&1, broker, effects)),
+         [] <- clocks(broker, effects) do
       opaque = State.opaque(broker) ++ if(shows_moves?(effects), do: [], else: ["migrating"])
       patterns = if opaque == [], do: State.patterns(broker)
       %__MODULE__{effects: effects, opaque: opaque, patterns: patterns}
@@ -142,6 +143,18 @@ defmodule Conform.Preflight do
     for {op, own} <- @uses, op in Calls.ops(), reduce: {:ok, nil} do
       {:ok, broker} -> tried(op, broker, Map.merge(@args, own), effects)
       misfits -> misfits
+    end
+  end
+
+  # A search would end at such a field only after minutes, and could not name it.
+  defp clocks(broker, effects) do
+    Process.sleep(2)
+
+    with {:ok, later} <- filled_broker(effects) do
+      for field <- Held.unequal_fields(broker, later) do
+        "the same calls leave another `#{field}` each time, which the binding has to set, " <>
+          "or to list in `ignored_fields`"
+      end
     end
   end
 
