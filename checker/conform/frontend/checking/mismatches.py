@@ -95,12 +95,6 @@ class CallMismatch:
     """The differences between the observed value and the closest allowed one."""
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
-    suspects: tuple[str, ...] = field(default=(), compare=False)
-    """The known bugs of Malachi that would explain the mismatch."""
-    bug: str = field(default="", compare=False)
-    """The first of these whose own scenarios the frontend fails too; empty if there is none."""
-    same_as: CauseKey | None = field(default=None, compare=False)
-    """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
     alias: CauseKey | None = field(default=None, compare=False)
     """The key in comparison with all experimental fixes, which released lists of failures have."""
     earlier: CallMismatch | None = field(default=None, compare=False)
@@ -114,11 +108,6 @@ class CallMismatch:
     @property
     def key(self) -> CauseKey:
         """The key by which this mismatch is grouped, and written to the list of known failures."""
-        return self.same_as or self.own_key
-
-    @property
-    def own_key(self) -> CauseKey:
-        """The key that this mismatch has if no known bug explains it."""
         return CauseKey(self.rule_id, self.signature, self.difference)
 
     @property

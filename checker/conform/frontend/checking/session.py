@@ -45,7 +45,6 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
 from malachi_model.checker.conform.frontend.checking.changes import Accepts, Change, fingerprint_of
 from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
 from malachi_model.checker.conform.frontend.checking.journals import Journal, JournalPast
-from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.oracles import (
@@ -335,8 +334,7 @@ class AdapterSession:
             for ours in mismatch.allowed
         ):
             return None
-        mismatch = with_specific_spec_rule(replace(mismatch, broker=broker), before, args)
-        return replace(mismatch, suspects=suspected_bugs(mismatch, before, args))
+        return with_specific_spec_rule(replace(mismatch, broker=broker), before, args)
 
     def _judge_state_after(self, ending: Ending) -> CallMismatch | None:
         """Keep the states in which an allowed call may end, and check the one that is shown."""

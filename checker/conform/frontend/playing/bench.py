@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.calls.serving_calls import (
     SERVING_CALLS,
 )
@@ -11,7 +10,6 @@ from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
     CallMismatch,
-    CauseKey,
 )
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
@@ -27,7 +25,7 @@ from malachi_model.checker.conform.frontend.playing.lacking_queries import (
     OPTIONAL_READS,
     without_lacking_queries,
 )
-from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenario
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.channel import (
     Channel,
     ChannelError,
@@ -76,8 +74,6 @@ class Bench:
     bad_endings: list[BadEnding] = field(default_factory=list)
     """What `finish` has found, here or in the workers that played for this bench."""
     acceptance: Acceptance = NOTHING_ACCEPTED
-    _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
-    """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _oracle_answers: OracleAnswers = field(default_factory=dict)
@@ -95,24 +91,6 @@ class Bench:
     def channel(self) -> Channel:
         """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
         return self._ensure_started()[0]
-
-    def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
-        """Return the cause with which the first scenario of a known bug of Malachi fails.
-
-        Return None unless each of the bug's scenarios fails with its symptom. They are played once.
-        """
-        if (name, level) not in self._bugs:
-            causes = [self._symptom_in(each, name, level) for each in BUGS[name].scenarios]
-            self._bugs[name, level] = causes[0] if all(causes) else None
-        return self._bugs[name, level]
-
-    def _symptom_in(self, scenario_id: str, bug: str, level: Level) -> CauseKey | None:
-        """Play a shipped scenario; return the cause of its failure if the bug would explain it."""
-        scenario, _ = without_lacking_queries(self.welcome(), shipped_scenario(scenario_id))
-        if missing_features(self.welcome(), scenario):
-            return None
-        mismatch = self.play(scenario, scenario.steps, level).mismatch
-        return mismatch.key if mismatch is not None and bug in mismatch.suspects else None
 
     def play(
         self,

@@ -242,39 +242,17 @@ class Trial:
         other = self.bench.play(self.scenario, steps[: mismatch.step + 1], self.level, loose)
         return other.mismatch.key if other.mismatch else None
 
-    def _with_known_bug(self, mismatch: CallMismatch) -> CallMismatch:
-        """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
-        for name in mismatch.suspects:
-            if cause := self.bench.cause_of_bug(name, self.level):
-                is_walk = self.scenario.id.startswith(WALK)
-                return replace(mismatch, bug=name, same_as=cause if is_walk else None)
-        return mismatch
-
     def _with_first_wrong_call(
         self, mismatch: CallMismatch, steps: tuple[Step, ...]
     ) -> CallMismatch:
         """Return the mismatch, with any earlier one that this level misses."""
-        is_explained = mismatch.bug or mismatch.rule_id.startswith(("REP-", "TDY-"))
+        is_explained = mismatch.rule_id.startswith(("REP-", "TDY-"))
         if is_explained or mismatch.outcome not in FAILURES or self.level == "L3":
             return mismatch
         first = first_wrong_call(self.bench, self.scenario, steps[: mismatch.step + 1])
         if first is None or (first.step, first.outcome) == (mismatch.step, mismatch.outcome):
             return mismatch
         return replace(mismatch, earlier=replace(first, replies=mismatch.replies))
-
-    def _without_repeated_bugs(
-        self, further: tuple[ShrunkFailure, ...], first: CallMismatch
-    ) -> tuple[ShrunkFailure, ...]:
-        """Return the further failures of a walk, without those that repeat a known bug."""
-        kept: list[ShrunkFailure] = []
-        seen = {first.bug}
-        for each in further:
-            mismatch = self._with_known_bug(each.mismatch)
-            if not mismatch.bug or mismatch.bug not in seen:
-                traced = self._with_first_wrong_call(mismatch, each.steps)
-                kept.append(replace(each, mismatch=traced))
-            seen.add(mismatch.bug)
-        return tuple(kept)
 
     def _play(self, steps: tuple[Step, ...]) -> PlayResult:
         """Play steps of this scenario at this trial's level."""
@@ -297,7 +275,7 @@ class Trial:
         alias = self._alias_of(mismatch, self.scenario.steps)
         mismatch = self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk)
         mismatch = replace(mismatch, alias=alias)
-        mismatch = self._with_first_wrong_call(self._with_known_bug(mismatch), shrunk)
+        mismatch = self._with_first_wrong_call(mismatch, shrunk)
         return replace(
             first,
             outcome=mismatch.outcome,
@@ -306,19 +284,16 @@ class Trial:
             lines=replayed.lines,
             # A program may write a warning only once, and so not in the replay.
             complaints=replayed.complaints or first.complaints,
-            behind=self._without_repeated_bugs(further, mismatch),
+            behind=further,
             level=self._retry_at_lower_levels(mismatch.outcome),
         )
 
     def _shrink(self, steps: tuple[Step, ...], mismatch: CallMismatch) -> tuple[Step, ...]:
-        """Shrink a failing run, if shrinking is on.
-
-        A walk that shows a known bug is only cut off: the bug's own scenario is its short run.
-        """
+        """Shrink a failing run, if shrinking is on."""
         if not self.is_shrunk:
             return steps
         # A shorter run of a second change could turn out to show only the accepted one.
-        if self.bench.acceptance.has_symptom(mismatch) or self._with_known_bug(mismatch).same_as:
+        if self.bench.acceptance.has_symptom(mismatch):
             return steps[: mismatch.step + 1]
         scenario = replace(self.scenario, steps=steps)
         return shrink_scenario(self.bench, scenario, mismatch, self.level)
@@ -330,7 +305,7 @@ class Trial:
         """
         if not self.scenario.id.startswith(WALK):
             return
-        causes = {(first.own_key, first.suspects)}
+        causes = {first.key}
         steps = without_failing_step(self.scenario.steps, first)
         for _ in range(BEHIND):
             mismatch = self._play(steps).mismatch
@@ -342,16 +317,17 @@ class Trial:
                 if failure_signature(self._play(steps)) == mismatch.signature:
                     yield ShrunkFailure(mismatch, shrunk)
                 return
-            if (mismatch.own_key, mismatch.suspects) in causes:
+            if mismatch.key in causes:
                 # The same failure again. Drop all later calls of its kind, to get past it.
                 steps = without_failing_step(steps, mismatch, is_op_left_out=True)
                 continue
-            causes.add((mismatch.own_key, mismatch.suspects))
+            causes.add(mismatch.key)
             shrunk = self._shrink(shrunk, mismatch)
             replayed = self._play(shrunk).mismatch
             if replayed is None or replayed.signature != mismatch.signature:
                 return
-            yield ShrunkFailure(replace(replayed, alias=self._alias_of(mismatch, steps)), shrunk)
+            replayed = replace(replayed, alias=self._alias_of(mismatch, steps))
+            yield ShrunkFailure(self._with_first_wrong_call(replayed, shrunk), shrunk)
             steps = without_failing_step(steps, mismatch)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:

@@ -1,16 +1,14 @@
 """Groups the failures of a run by their cause.
 
 One mistake fails many scenarios. Failures have one cause if their first wrong call is the same,
-or breaks the same rule in the same field, or if further plays have traced them to one defect.
+or breaks the same rule in the same field, or if further plays have traced them to a wrong hash.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.conform.frontend.checking import mismatches
-from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
     OUTCOMES,
@@ -20,7 +18,6 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 )
 from malachi_model.checker.conform.frontend.playing.suite_run import (
     WALK,
-    ScenarioResult,
     ShrunkFailure,
 )
 from malachi_model.checker.conform.frontend.results.known_failures import (
@@ -43,32 +40,17 @@ UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
 
 @dataclass(frozen=True, slots=True)
 class SharedDefect:
-    """A wrong hash or a known bug, which explains failures in several calls."""
+    """A wrong use of the hash, which explains failures in several calls."""
 
     name: str
     text: str
     """A one-sentence description of the defect."""
     rule_id: str
-    cure: str = ""
+    cure: str
 
 
 Mistakes = Mapping[CauseKey, SharedDefect]
 """Maps failure causes to defects. Each of these defects explains several failures."""
-
-
-def find_known_bugs(results: Iterable[ScenarioResult]) -> Mistakes:
-    """Map a failure cause to a known bug of Malachi, if that explains each of its failures."""
-    names: dict[CauseKey, set[str]] = {}
-    for result in results:
-        for failure in result.failures:
-            names.setdefault(failure.mismatch.key, set()).add(failure.mismatch.bug)
-    found = {}
-    for key, (name, *others) in names.items():
-        # An empty name stands for a failure that no known bug explains.
-        if name and not others:
-            text = f"{BUGS[name].title}, as in Malachi's bug {name}"
-            found[key] = SharedDefect(name, text, SYMPTOMS[name].rule_id)
-    return found
 
 
 @dataclass(frozen=True, slots=True)

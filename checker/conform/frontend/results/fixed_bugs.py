@@ -100,7 +100,6 @@ def _failed_changes(results: Sequence[ScenarioResult]) -> set[str]:
     names = {result.scenario.id for result in failed}
     changes = {change for change, own in SHOWN_BY.items() if not names.isdisjoint(own)}
     changes.update(probe.repair for probe in probes() if probe.id in names)
-    changes.update(failure.mismatch.bug for result in failed for failure in result.failures)
     return changes
 
 

@@ -199,7 +199,7 @@ def matching_entry(
     The rule of the specification only labels a failure, and another version may choose another. So
     it decides nothing. An entry without `scenarios` covers any difference in its field.
     """
-    keys = [key for key in (mismatch.own_key, mismatch.key, mismatch.alias) if key]
+    keys = [key for key in (mismatch.key, mismatch.alias) if key]
     alike = (
         entry
         for key in keys

@@ -23,7 +23,6 @@ from malachi_model.checker.conform.frontend.results.causes import (
     UNDETERMINED,
     FailureGroup,
     SharedDefect,
-    find_known_bugs,
     group_by_cause,
     is_failure,
 )
@@ -205,8 +204,7 @@ class Summary:
     def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
         results = [each.result for each in self.weighed]
-        defects = {**find_known_bugs(results), **causes_of_hashes(self.hashes, results)}
-        groups = group_by_cause(self.weighed, defects)
+        groups = group_by_cause(self.weighed, causes_of_hashes(self.hashes, results))
         # A wrong hash can cause any other failure, so it has to be fixed first.
         return tuple(sorted(groups, key=lambda group: group.mistake not in self.hashes))
 
