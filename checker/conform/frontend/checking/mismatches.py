@@ -93,6 +93,8 @@ class CallMismatch:
     allowed: tuple[object, ...] = ()
     places: tuple[PathChange, ...] = ()
     """The differences between the observed value and the closest allowed one."""
+    crash_kind: str = ""
+    """The kind of the frontend's crash, without its message; empty if it did not crash."""
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
     alias: CauseKey | None = field(default=None, compare=False)
@@ -109,11 +111,6 @@ class CallMismatch:
     def key(self) -> CauseKey:
         """The key by which this mismatch is grouped, and written to the list of known failures."""
         return CauseKey(self.rule_id, self.signature, self.difference)
-
-    @property
-    def crash_kind(self) -> str:
-        """The kind of the frontend's crash, without its message; empty if it did not crash."""
-        return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
 
     @property
     def signature(self) -> str:

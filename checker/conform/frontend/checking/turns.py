@@ -303,7 +303,8 @@ class CallChecker:
         if kind == messages.UNTRANSLATED:
             self._record_mismatch("inconclusive", None, messages.out_of_date_reason(reason))
         else:
-            self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {reason[:200]}")
+            said = f"crashed ({kind[:60]}): {reason[:200]}"
+            self._record_mismatch("fail/crash", None, said, crash_kind=kind)
 
     def _check_reply(self, observed: object) -> None:
         """Record a mismatch unless this reply is allowed after the call's earlier messages."""
@@ -369,7 +370,9 @@ class CallChecker:
             len(each.exchanges) == len(self.requests) for each in self._candidates
         )
 
-    def _record_mismatch(self, outcome: Outcome, observed: object, reason: str) -> None:
+    def _record_mismatch(
+        self, outcome: Outcome, observed: object, reason: str, crash_kind: str = ""
+    ) -> None:
         """Record a mismatch, with the allowed messages and the rule that it breaks."""
         index = len(self.requests)
         is_effect = outcome == "fail/effect"
@@ -386,7 +389,9 @@ class CallChecker:
         else:
             of_refusal = mismatches.rule_id_of_refusal(op, (*allowed[:1], observed))
             rule_id = of_refusal or mismatches.rule_id_of_reply(op, first)
-        self.mismatch = CallMismatch(outcome, 0, "", op, reason, rule_id, observed, allowed, places)
+        self.mismatch = CallMismatch(
+            outcome, 0, "", op, reason, rule_id, observed, allowed, places, crash_kind
+        )
 
     def _with_logged_view(self, value: Answer) -> Answer:
         """Return an answer with its view replaced by a command log, if this adapter needs that."""

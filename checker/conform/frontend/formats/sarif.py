@@ -15,7 +15,6 @@ from urllib.parse import quote
 
 from malachi_model.checker.conform.frontend.formats.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.results.causes import FailureGroup
-from malachi_model.checker.conform.frontend.results.known_failures import PASSES
 from malachi_model.checker.conform.frontend.results.summary import Summary
 from malachi_model.checker.support.verdicts import Conclusion, Failed
 from malachi_model.checker.support.wording import escape_text
@@ -111,9 +110,10 @@ def sarif_invocation(summary: Summary, conclusion: Conclusion) -> dict[str, obje
 
 def rule_id_of(group: FailureGroup) -> str:
     """Return the id of the SARIF rule for a group of failures, which is usually its spec rule."""
-    if group.mismatch is None and group.first.weighed.complaint == PASSES:
+    checked = group.first.weighed
+    if checked.known and checked.result.outcome == "pass":
         return UNEXPECTED
-    return group.rule_id or group.first.weighed.result.outcome
+    return group.rule_id or checked.result.outcome
 
 
 def sarif_rule(name: str) -> dict[str, object]:

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
-    OUTCOMES,
     CallMismatch,
     CauseKey,
     Outcome,
@@ -89,7 +88,7 @@ class FailingScenario:
     @property
     def complaint(self) -> str:
         """What the list of known failures has against the result; empty for a new failure."""
-        return "" if self.weighed.complaint in OUTCOMES else self.weighed.complaint
+        return "" if self.weighed.is_new else self.weighed.complaint
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +217,7 @@ def is_failure(checked: CheckedResult) -> bool:
 
 def is_ordinary_failure(checked: CheckedResult) -> bool:
     """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
-    return checked.complaint in OUTCOMES and checked.result.outcome != "flaky"
+    return checked.is_new and checked.result.outcome != "flaky"
 
 
 def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:

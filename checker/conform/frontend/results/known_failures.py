@@ -102,6 +102,8 @@ class CheckedResult:
     """Why the result is unexpected; empty if it is expected."""
     unknown: tuple[ShrunkFailure, ...] = ()
     """The failures that the list does not cover."""
+    is_new: bool = False
+    """Whether the result is unexpected, and not for what an entry says or an accepted change."""
 
     @property
     def is_expected(self) -> bool:
@@ -268,7 +270,7 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
     # A result can lack both a pass and a failure, for example if the scenario is unsupported.
     if unknown or (result.outcome != "pass" and not entries):
         outcome = unknown[0].mismatch.outcome if unknown and result.behind else result.outcome
-        return CheckedResult(result, first, outcome, unknown)
+        return CheckedResult(result, first, outcome, unknown, is_new=True)
     for failure, entry in entries:
         if entry is not None and not entry.is_tolerated_in(name):
             return CheckedResult(result, entry, ELSEWHERE, (failure,))

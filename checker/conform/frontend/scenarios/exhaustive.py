@@ -196,8 +196,6 @@ def read_edge_cases() -> ScopeCalls:
 SOURCES = (*LEARNT, EDGES)
 """The names that `--exhaustive` accepts: the scopes, and `edges` for boundary cases."""
 BROKER, BASE = "f1", "base"
-LACKS = "the adapter does not have"
-"""The words that begin the message for a test that needs a call that the adapter lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,6 +212,8 @@ class LeftOut:
 
     transition: Transition | NamedCall
     reason: str
+    lacks_call: bool = False
+    """Whether that reason is a call which the adapter lacks."""
 
     def line(self) -> str:
         """Return a line with the call's name, its hash and the reason why it is left out."""
@@ -245,7 +245,7 @@ class Exhaustive:
     @property
     def unsupported(self) -> int:
         """The number of recorded calls left out because the adapter lacks a function."""
-        return sum(each.reason.startswith(LACKS) for each in self.left_out)
+        return sum(each.lacks_call for each in self.left_out)
 
     def line(self) -> str:
         """Return a summary such as `race (4173c3ad1cb6): 641 of 641 transitions`.
@@ -266,9 +266,8 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
     paths = paths_from_open(found)
     groups: dict[Frontend, list[Transition]] = {}
     for transition in found.transitions:
-        why = why_untestable(transition, welcome, wanted, paths)
-        if why:
-            left_out.append(LeftOut(transition, why))
+        if untestable := why_untestable(transition, welcome, wanted, paths):
+            left_out.append(untestable)
         else:
             groups.setdefault(transition.before, []).append(transition)
     backend = environment.new_backend("memory", policies=found.policies)
@@ -313,17 +312,18 @@ def freshly_opened(frontend: Frontend) -> Frontend:
 
 def why_untestable(
     transition: Transition, welcome: Welcome, wanted: frozenset[Profile], paths: Ways
-) -> str:
-    """Return why a recorded call cannot be tested on an adapter; empty if it can."""
+) -> LeftOut | None:
+    """Return why a recorded call cannot be tested on an adapter; None if it can."""
     capabilities = welcome.capabilities
     ops = required_calls(transition)
     if not capabilities.load:
         ops |= {"open", *(each.op for each in paths.get(transition.before, ()))}
     if OPERATIONS[transition.op].profile not in wanted:
-        return "its profile is not asked for"
+        return LeftOut(transition, "its profile is not asked for")
     if lacking := sorted(ops - welcome.ops):
-        return f"{LACKS} {lacking[0]}"
-    return why_unreachable(transition, capabilities, paths)
+        return LeftOut(transition, f"the adapter does not have {lacking[0]}", lacks_call=True)
+    reason = why_unreachable(transition, capabilities, paths)
+    return LeftOut(transition, reason) if reason else None
 
 
 def why_unreachable(transition: Transition, capabilities: Capabilities, paths: Ways) -> str:
