@@ -18,12 +18,9 @@ from bench.generators.porting.rolls import rolls
 from bench.generators.porting.shared_state import shared_state
 from bench.generators.porting.sizes import lineage, ranges, segments, topics
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
-    PORTING_FILE,
-    PREFIX,
-    encode_walk,
-)
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import PORTING_FILE, PREFIX
 from testbed.checkouts import ROOT
+from testbed.walks.walk_lines import encode_walk
 
 FAMILIES = {
     rolls: "rolls in topics with like names, with times and offsets of each size",

@@ -9,13 +9,13 @@ from typing import Any
 from bench.generators.walk_surroundings import Surroundings
 from malachi_model.checker.calls.calls import plain_options
 from malachi_model.checker.calls.environment import new_backend
-from malachi_model.checker.conform import real_values
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf, outer_event
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.conform.frontend.scenarios.walks import POLICIES, VNODES
-from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.checker.conform.transport.reported_state import BLANK
+from malachi_model.extensions.target.roles.scenarios import real_values
+from malachi_model.extensions.target.roles.scenarios.real_values import TODAY
 from malachi_model.spec.commands import CommitOffset
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (

@@ -39,7 +39,6 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     FILE,
     PREFIX,
     decode_walk,
-    encode_walk,
     selected_walk,
     selected_walk_names,
 )
@@ -61,6 +60,7 @@ from testbed.walks.walk_checks import (
     without_reads_below_a_copy,
 )
 from testbed.walks.walk_draft import Coverage, Draft, MadeCall
+from testbed.walks.walk_lines import encode_walk
 
 WALKS, COST = 33, 75
 """How many walks of all profiles grow, and to which `Draft.cost`.

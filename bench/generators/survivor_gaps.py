@@ -15,7 +15,6 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     FILE,
     PREFIX,
     decode_walk,
-    encode_walk,
     selected_walk_names,
 )
 from malachi_model.checker.model.cases.case_files import StepError
@@ -40,6 +39,7 @@ from testbed.checkouts import ROOT
 from testbed.mutants.mutant_watch import function_of, mutated_code, with_code
 from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, case_name_of, target_mutants
 from testbed.walks.walk_checks import UNCOVERED, without_reads_below_a_copy
+from testbed.walks.walk_lines import encode_walk
 
 
 class Gaps(Protocol):

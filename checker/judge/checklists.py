@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from malachi_model.checker.judge.file_verdicts import joined_protocols
+from malachi_model.checker.judge.shown_repairs import unchecked_repairs
 from malachi_model.checker.model.cases.case_types import (
     REMOVE_BREAKS,
     CallCase,
@@ -180,9 +181,7 @@ def optional_replay_items(result: ReplayResult) -> Iterator[Untested]:
         recordings = counted(len(result.without_footer), "recording")
         yield Untested(f"the completeness of {recordings}", "no footer", is_optional=True)
     if names := unrecorded_repairs(result):
-        from malachi_model.checker.conform.frontend.checking import shown_repairs  # noqa: PLC0415 - slow to import
-
-        yield shown_repairs.unchecked_repairs(names, "no recording can show a difference")
+        yield unchecked_repairs(names, "no recording can show a difference")
 
 
 def unrecorded_repairs(result: ReplayResult) -> list[str]:
@@ -190,6 +189,6 @@ def unrecorded_repairs(result: ReplayResult) -> list[str]:
     declared = {name for repairs in result.repair_sets for name in repairs}
     if not declared:
         return []
-    from malachi_model.checker.conform.frontend.checking.shown_repairs import IN_RECORDINGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.conform.frontend.checking.variants import VISIBLE  # noqa: PLC0415 - slow to import
 
-    return [name for name in REPAIRS if name in declared - IN_RECORDINGS]
+    return [name for name in REPAIRS if name in declared - VISIBLE]

@@ -11,7 +11,7 @@ from random import Random
 
 from bench.generators.porting.tour import Tour
 from bench.generators.porting.values import EDGES, TOPIC_TWINS, Edge
-from malachi_model.checker.conform.real_values import TODAY
+from malachi_model.extensions.target.roles.scenarios.real_values import TODAY
 from malachi_model.spec import commands
 from malachi_model.spec.vocabulary import START, Count, Dispatch, RangeId, Roll
 

@@ -3,7 +3,7 @@
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.conform.real_values import TODAY
+from malachi_model.extensions.target.roles.scenarios.real_values import TODAY
 
 TOPIC_TWINS = (
     ("orders", "orders.eu"),

@@ -170,12 +170,6 @@ def call_message(
     return message
 
 
-def effect_message(number: int, call: Term, kind: Kind, value: Effect) -> Message:
-    """Return the message by which an adapter requests an effect, such as a command or a read."""
-    args = EFFECTS[kind].encode(value)
-    return {"type": "effect", "id": number, "call": call, "kind": kind, "args": args}
-
-
 def reply_message(number: Term, value: Term) -> Message:
     """Return the message by which an adapter replies to a call."""
     return {"type": "reply", "id": number, "value": value}

@@ -81,10 +81,6 @@ class Walker:
         """The mode of the control plane, such as `raft` or `memory`."""
         return self._outside.backend.mode
 
-    def frontend_of(self, broker: str) -> Frontend:
-        """Return the reference's state of the frontend named `broker`."""
-        return self._fronts[broker]
-
     def add_step(self, step: Step) -> None:
         """Execute a step on the reference, and append it to the random scenario."""
         self.steps.append(step)

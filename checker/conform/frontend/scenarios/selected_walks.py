@@ -1,4 +1,4 @@
-"""Reads and writes the selected walks: generated scenarios that ship step by step.
+"""Reads the selected walks: generated scenarios that ship step by step.
 
 `python -m bench.generators.selected_walks` builds them from runs of the cluster and from drawn
 calls. It keeps what makes a frontend's conditions come out in a new way, or kills a mutant that
@@ -9,7 +9,7 @@ In a file, a line with the key `walk` begins a walk, and each further line is on
 """
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from importlib.resources import files
 from typing import Any
@@ -21,16 +21,13 @@ from malachi_model.checker.calls.recorded_calls import (
     ANSWERS,
     ARGUMENTS,
     read_args,
-    write_args,
-    write_reply,
 )
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     BY_OTHERS,
     Scenario,
-    has_plain_records,
 )
-from malachi_model.checker.model.cases.machine import CALLS, encode_args
+from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import TopicPolicy
 
@@ -79,19 +76,6 @@ def decode_walk(lines: Iterable[Line]) -> Scenario:
     return Scenario(heading["walk"], backend, tuple(map(_decode_step, steps)), (), heading["about"])
 
 
-def encode_walk(walk: Scenario) -> Iterator[Line]:
-    """Yield the lines of one walk."""
-    backend = walk.backend
-    yield {
-        "walk": walk.id,
-        "about": walk.about,
-        "mode": backend.mode,
-        "vnodes": [[vnode, token] for token, vnode in backend.authority.ring],
-        "policies": {name: each.spread_by for name, each in sorted(backend.policies.items())},
-    }
-    yield from map(_encode_step, walk.steps)
-
-
 def _decode_step(line: Line) -> Step:
     """Convert a line to a call of the frontend, or to a step from outside."""
     op = line["call"]
@@ -107,21 +91,3 @@ def _decode_step(line: Line) -> Step:
         for kind, at, reply, is_applied in line.get("faults", ())
     )
     return BrokerCall(FRONTEND, op, args, faults)
-
-
-def _encode_step(step: Step) -> Line:
-    """Convert a call of the frontend, or a step from outside, to a line."""
-    if isinstance(step, OuterEvent):
-        return {"call": step.call, "args": encode_args(step.call, step.args)}
-    assert isinstance(step, BrokerCall), "a walk neither loads nor copies a frontend"
-    view = step.args.get("view", ViewOf())
-    optional = {
-        "as_on_wire": not has_plain_records(step),
-        "snapshot": view.remembered,
-        "blank": list(view.blank),
-        "faults": [[it.kind, it.at, write_reply(it.answer), it.is_applied] for it in step.faults],
-    }
-    given = {name: value for name, value in optional.items() if value}
-    if step.op in AS_ON_WIRE or "as_on_wire" in given:
-        return {"call": step.op, "args": OPERATIONS[step.op].encode(step.args), **given}
-    return {"call": step.op, "args": write_args(ARGUMENTS[step.op], step.args), **given}

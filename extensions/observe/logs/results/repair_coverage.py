@@ -3,15 +3,13 @@
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from malachi_model.checker.conform.frontend.checking.shown_repairs import (
-    IN_RECORDINGS,
-    unchecked_repairs,
-)
+from malachi_model.checker.conform.frontend.checking.variants import VISIBLE
+from malachi_model.checker.judge.shown_repairs import unchecked_repairs
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.reference.repair_table import REPAIRS
 
 KEEP_LATCH = "keep-latch"
-CHECKABLE = IN_RECORDINGS | {KEEP_LATCH}
+CHECKABLE = VISIBLE | {KEEP_LATCH}
 """The repairs that change the answer of a frontend, the control plane or a store.
 
 The others change what a coordinator or a server decides, and no event says that.

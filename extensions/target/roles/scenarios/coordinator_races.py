@@ -14,7 +14,6 @@ shorter ones, and *seals* the segment at an end that a majority has.
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from malachi_model.checker.conform.real_values import DAY_MS, TODAY
 from malachi_model.extensions.target.model.defects.arrangements import (
     KEEPS_NOTHING,
     first_replicas,
@@ -42,6 +41,7 @@ from malachi_model.extensions.target.model.simulator.actions import (
     Stop,
 )
 from malachi_model.extensions.target.roles.scenarios.races import races_in
+from malachi_model.extensions.target.roles.scenarios.real_values import DAY_MS, TODAY
 from malachi_model.extensions.target.roles.scenarios.value_races import ONE_RECORD
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy

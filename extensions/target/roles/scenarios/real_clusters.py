@@ -10,14 +10,14 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from malachi_model.checker.conform import real_values
-from malachi_model.checker.conform.real_values import draw_number
 from malachi_model.extensions.target.model.playing.liveness import CLIENTS
 from malachi_model.extensions.target.model.playing.stage import Stage
 from malachi_model.extensions.target.model.playing.workload import Contents
 from malachi_model.extensions.target.model.random.mixes import NAMES, Dice, Mix
 from malachi_model.extensions.target.model.simulator.actions import Ask, Elapse
 from malachi_model.extensions.target.model.simulator.nodes import Layout, OldTopic
+from malachi_model.extensions.target.roles.scenarios import real_values
+from malachi_model.extensions.target.roles.scenarios.real_values import draw_number
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Describe
 from malachi_model.reference.target.values import Disk, Policy, RequestId

@@ -1,14 +1,9 @@
-"""Which repairs a record of a frontend's calls can confirm."""
+"""Words the declared repairs that a record of calls cannot confirm."""
 
 from collections.abc import Sequence
 
-from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.rules.repairs import OF_PLANE
 from malachi_model.checker.support.verdicts import MOST_NAMED, Untested
 from malachi_model.checker.support.wording import counted, listed
-
-IN_RECORDINGS = OF_FRONTENDS | OF_PLANE
-"""The repairs that change a call of a frontend, or the reply to its commands."""
 
 
 def unchecked_repairs(names: Sequence[str], reason: str) -> Untested:
