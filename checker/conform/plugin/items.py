@@ -3,9 +3,8 @@
 PYTEST_DONT_REWRITE: this module has no test assertions.
 
 For example, `pytest --conform-adapter "python3 adapter.py"` gets one test for each scenario, and a
-known failure becomes an xfail. An *adapter* is the program that connects the frontend under test to
-this harness. Results travel as properties of test reports, so that the summary also works with
-worker processes.
+known failure becomes an xfail. Results travel as properties of test reports, so that the summary
+also works with worker processes.
 """
 
 import os

@@ -2,20 +2,13 @@
 
 from malachi_model.checker.conform.frontend.formats.terminal import last_lines
 from malachi_model.checker.conform.frontend.playing.bench import Bench
-from malachi_model.checker.conform.frontend.playing.configuration import (
-    AdapterSpec,
-)
-from malachi_model.checker.conform.transport.channel import (
-    ChannelError,
-    StrayOutputError,
-)
+from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
+from malachi_model.checker.conform.transport.channel import ChannelError, StrayOutputError
 from malachi_model.checker.conform.transport.messages import Limits, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError, StartError
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.verdicts import (
-    Failed,
-)
+from malachi_model.checker.support.verdicts import Failed
 
 
 class WelcomeError(CommandError):

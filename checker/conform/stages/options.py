@@ -13,9 +13,7 @@ from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
 from malachi_model.checker.conform.frontend.selection import ConformSettings, needs_random_scenarios
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.overwrites import FILES
-from malachi_model.checker.support.verdicts import (
-    Untested,
-)
+from malachi_model.checker.support.verdicts import Untested
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,19 +5,10 @@ from malachi_model.checker.conform.frontend.checking.mismatches import summarise
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.scenarios.scenarios import (
-    shipped_scenario,
-)
-from malachi_model.checker.conform.stages.adapter_start import (
-    read_welcome,
-)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
+from malachi_model.checker.conform.stages.adapter_start import read_welcome
 from malachi_model.checker.support.output import say
-from malachi_model.checker.support.verdicts import (
-    Failed,
-    Item,
-    Passed,
-    Untested,
-)
+from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import printable
 
 FIRST = frozenset({"open", "create_topic"})

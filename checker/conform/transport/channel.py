@@ -2,9 +2,8 @@
 
 The harness and the adapter alternate: each sends one message and waits for the other's.
 
-An *adapter* is the program that connects the frontend under test to this harness. For example, the
-harness sends the call `produce`, the adapter requests an append, the harness answers that request,
-and the adapter replies to the call. All that is one `exchange`.
+For example, the harness sends the call `produce`, the adapter requests an append, the harness
+answers that request, and the adapter replies to the call. All that is one `exchange`.
 """
 
 from collections.abc import Callable, Iterable

@@ -1,13 +1,10 @@
 """The messages between harness and adapter: their constructors, parsers and JSON Schema.
 
-An *adapter* is the program that connects the frontend under test to this harness. Each message is
-one line of JSON. The harness begins with `hello`, and the adapter answers `welcome`. Each `call` is
-followed by any number of `effect` and `answer` pairs, and ends with a `reply` or a `crash`.
+Each message is one line of JSON. The harness begins with `hello`, and the adapter answers
+`welcome`. Each `call` is followed by any number of `effect` and `answer` pairs, and ends with a
+`reply` or a `crash`.
 
-An *effect* is a request that a frontend makes during a call: a command to the control plane, an
-append, a read or a policy lookup. The conformance *level* says what is compared: L0 only the form
-of messages, L1 also replies, L2 also the frontend's requests, and L3 also its state. A `Term` is
-any JSON value.
+A `Term` is any JSON value.
 """
 
 import re
@@ -18,9 +15,7 @@ from typing import Any, Literal, get_args
 
 from malachi_model.checker.calls.calls import Kind
 from malachi_model.checker.calls.environment import EFFECTS, Backend, Effect
-from malachi_model.checker.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.checker.conform.transport.reported_state import PARTS, options, state_of
 from malachi_model.checker.conform.transport.reported_state import state as state_codec

@@ -1,8 +1,7 @@
 """Channels to adapters over pipes and sockets, with timeouts on all waits and bounded buffers.
 
-An *adapter* is the program that connects the frontend under test to this harness. It may hang, die
-or write without end, and none of that may block the harness. For example, an adapter whose standard
-error is full stops answering, so each wait also reads that pipe.
+An adapter may hang, die or write without end, and none of that may block the harness. For example,
+one whose standard error is full stops answering, so each wait also reads that pipe.
 
 `Streams` exchanges lines of JSON over non-blocking descriptors. `Program` adds the life cycle of a
 child process, and `Socket` the checks of a TCP connection.
@@ -42,10 +41,7 @@ from malachi_model.checker.json_codecs.terms import (
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.job_logs import is_on_github, without_commands
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.verdicts import (
-    Failed,
-    Untested,
-)
+from malachi_model.checker.support.verdicts import Failed, Untested
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20

@@ -16,27 +16,14 @@ from functools import cache, partial
 from typing import Any, NamedTuple
 
 from malachi_model.checker.calls import environment, operations
-from malachi_model.checker.calls.calls import (
-    Answered,
-    Arguments,
-    Effects,
-    Forwarder,
-    Run,
-)
+from malachi_model.checker.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.calls.environment import Backend, CommandAnswer
 from malachi_model.checker.calls.freedoms import alternative_sets
 from malachi_model.checker.calls.operations import OPERATIONS
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-    base_of,
-    serving_operation,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS, base_of, serving_operation
 from malachi_model.checker.calls.wire_values import as_transmitted
 from malachi_model.checker.conform.frontend.checking.todays_calls import FREE_READINGS
-from malachi_model.checker.conform.frontend.checking.trial_fixes import (
-    trial_fix_for,
-    trial_fixes,
-)
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for, trial_fixes
 from malachi_model.checker.conform.frontend.checking.variants import (
     DOCUMENTED,
     DeclaredProtocol,
@@ -51,12 +38,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, MergeRanges, SplitRange
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import (
-    CommandReply,
-    Ok,
-    Refusal,
-    Unexpected,
-)
+from malachi_model.spec.replies import CommandReply, Ok, Refusal, Unexpected
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Millis, RangeId
 

@@ -3,14 +3,12 @@
 Each obeys the repair's rule, but leaves a different state than `reference/repairs.py` does. Like
 a repair, each takes the function that it wraps as its first argument.
 
-A *repair* is one of our fixes for the known bugs of Malachi's protocol. A *view* is a frontend's
-cached copy of the control plane's metadata. For example, one repair updates the view after each
-command. The reference fetches the command's topic, but a frontend may as well fetch the topic's
-whole vnode (its shard of the control plane).
+For example, one repair updates the view after each command. The reference fetches the command's
+topic, but a frontend may as well fetch the topic's whole vnode (its shard of the control plane).
 
-A *head* is the active segment of a range. `Frontend.closed` has, for each range, the (id, end
-offset) of a segment that has refused a batch. The last arguments of a call are its callbacks, by
-which it appends, sends commands, looks up policies or reads.
+`Frontend.closed` has, for each range, the (id, end offset) of a segment that has refused a batch.
+The last arguments of a call are its callbacks, by which it appends, sends commands, looks up
+policies or reads.
 """
 
 from collections.abc import Collection, Iterable

@@ -1,8 +1,8 @@
 """Reconstructs the commands that produce a view, for frontends that cannot load a view directly.
 
-A *view* is a frontend's cached copy of the control plane's metadata. For example, a view with one
-sealed segment becomes `CreateTopic`, `RegisterSegment` and `SealSegment`. The commands are a guess,
-so `command_log` applies them, and checks that they give the same view.
+For example, a view with one sealed segment becomes `CreateTopic`, `RegisterSegment` and
+`SealSegment`. The commands are a guess, so `command_log` applies them, and checks that they give
+the same view.
 """
 
 from collections.abc import Iterator

@@ -17,9 +17,7 @@ from typing import Literal, NamedTuple, get_args
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import Mode
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.conform.frontend.checking import phrases
 from malachi_model.checker.conform.frontend.checking.phrases import with_short_ids
 from malachi_model.checker.model.cases import broken_rules

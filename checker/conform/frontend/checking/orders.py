@@ -9,12 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.calls import operations
 from malachi_model.checker.calls.calls import Answered, Arguments, Effects
-from malachi_model.checker.calls.environment import (
-    Backend,
-    CommandEffect,
-    Effect,
-    ReplicateEffect,
-)
+from malachi_model.checker.calls.environment import Backend, CommandEffect, Effect, ReplicateEffect
 from malachi_model.checker.calls.freedoms import HEALS
 from malachi_model.checker.conform.frontend.checking.behaviours import CallInput, run_on_reference
 from malachi_model.checker.conform.frontend.checking.forms_of_today import (

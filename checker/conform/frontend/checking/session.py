@@ -1,10 +1,9 @@
 """Plays steps against an adapter, simulates its environment and checks every message.
 
-An *adapter* is the program that connects the frontend under test to this harness. The specification
-leaves choices, and a reply does not always show which one a frontend has made. So the session keeps
-all *possible states* of each frontend. For a call, it runs the reference from each of them in each
-allowed way, and keeps the results that match the adapter's messages. If none is left, that is a
-mismatch.
+The specification leaves choices, and a reply does not always show which one a frontend has made. So
+the session keeps all *possible states* of each frontend. For a call, it runs the reference from
+each of them in each allowed way, and keeps the results that match the adapter's messages. If none
+is left, that is a mismatch.
 
 For example, a call may leave the next offset at 5 or at 7, and replies `ok` either way. Both states
 are kept, until the next produce reserves offset 7 and so rules out the first.
@@ -12,9 +11,7 @@ are kept, until the next produce reserves offset 7 and so rules out the first.
 After a change that the user has accepted, the reference takes over the state that the frontend
 shows. So the later calls are compared like any others.
 
-The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
-also the frontend's requests, and L3 also its state. An adapter with its own hash is an *oracle*:
-the reference asks it for key positions and broker rankings.
+An adapter with its own hash is an *oracle*, which the reference asks for positions and rankings.
 """
 
 from collections import defaultdict
@@ -28,9 +25,7 @@ from typing import NamedTuple, cast
 from malachi_model.checker.calls.environment import Backend, Effect
 from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.calls.operations import wrap_operation
-from malachi_model.checker.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
@@ -66,10 +61,7 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     StateCheck,
     Step,
 )
-from malachi_model.checker.conform.frontend.checking.turns import (
-    CallChecker,
-    check_message_id,
-)
+from malachi_model.checker.conform.frontend.checking.turns import CallChecker, check_message_id
 from malachi_model.checker.conform.frontend.checking.variants import (
     COUNTS_MOVES,
     DOCUMENTED,
@@ -82,9 +74,7 @@ from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import Channel, ChannelError
 from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError
-from malachi_model.checker.conform.transport.reported_state import (
-    State,
-)
+from malachi_model.checker.conform.transport.reported_state import State
 from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.json_codecs.wire_codecs import Codec, Memoized
 from malachi_model.checker.support.differences import differences

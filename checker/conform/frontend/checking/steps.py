@@ -1,9 +1,8 @@
 """A run's steps: calls of frontends, and what others do to the control plane and the stores.
 
-A *view* is a frontend's cached copy of the control plane's metadata. A step cannot contain the
-current view, because that changes when shrinking removes earlier steps. So it has a placeholder,
-such as `ViewOf("early")` for the metadata at the snapshot named `early`. With `is_logged`, the
-adapter gets each view as the commands that build it.
+A step cannot contain the current view, because that changes when shrinking removes earlier steps.
+So it has a placeholder, such as `ViewOf("early")` for the metadata at the snapshot named `early`.
+With `is_logged`, the adapter gets each view as the commands that build it.
 """
 
 from collections.abc import Mapping

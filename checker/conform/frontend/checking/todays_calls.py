@@ -11,9 +11,7 @@ from functools import partial
 from typing import Self
 
 from malachi_model.checker.calls import freedoms
-from malachi_model.checker.calls.serving_calls import (
-    awaiting_mark,
-)
+from malachi_model.checker.calls.serving_calls import awaiting_mark
 from malachi_model.checker.conform.frontend.checking import forms_of_today as forms
 from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
     read_believing_empty_answers,

@@ -1,9 +1,8 @@
 """Checks one call, message by message, against every behaviour that is allowed for it.
 
-An *effect* is a request that a frontend makes during a call: a command to the control plane, an
-append, a read or a policy lookup. A `Behaviour` is one allowed course of the call: its effects with
-their answers (`exchanges`), its reply, and the frontend's new state. Each message of the adapter
-rules out the behaviours that would have sent another.
+A `Behaviour` is one allowed course of the call: its effects with their answers (`exchanges`), its
+reply, and the frontend's new state. Each message of the adapter rules out the behaviours that would
+have sent another.
 
 For example, a produce may append to range 1 and then to range 2, or the other way round. If the
 adapter begins with range 2, only the second behaviour is left. If it then replies without another
@@ -15,12 +14,7 @@ from functools import partial
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import Kind
-from malachi_model.checker.calls.environment import (
-    Answer,
-    CommandAnswer,
-    Effect,
-    Installed,
-)
+from malachi_model.checker.calls.environment import Answer, CommandAnswer, Effect, Installed
 from malachi_model.checker.calls.wire_values import INVALID_ARGUMENT, as_transmitted
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
@@ -40,9 +34,7 @@ from malachi_model.checker.conform.frontend.checking.pages import (
 from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError
-from malachi_model.checker.conform.transport.messages import (
-    answer_message,
-)
+from malachi_model.checker.conform.transport.messages import answer_message
 from malachi_model.checker.json_codecs.terms import MalformedError, describe, text
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import Command

@@ -5,8 +5,7 @@ each with its own rule, and the state before the call shows which case applies.
 
 For example, a wrong state after `forget_sealed` violates ROL-7 if the call named a segment that the
 frontend was not using, because such a call has to be ignored. The choice only labels a failure that
-is already certain. `ABSENT` stands for an entry that one side lacks. A *head* is the active segment
-of a range.
+is already certain. `ABSENT` stands for an entry that one side lacks.
 """
 
 from collections.abc import Callable, Iterator, Mapping

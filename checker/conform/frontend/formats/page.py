@@ -9,11 +9,7 @@ from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
 from malachi_model.checker.conform.frontend.formats import terminal
 from malachi_model.checker.conform.frontend.formats.tested import lines_on_tested_code
-from malachi_model.checker.conform.frontend.results.summary import (
-    Summary,
-    causes_line,
-    counts_line,
-)
+from malachi_model.checker.conform.frontend.results.summary import Summary, causes_line, counts_line
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import escape_text

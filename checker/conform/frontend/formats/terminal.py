@@ -1,9 +1,4 @@
-"""Formats a run for the terminal.
-
-The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
-also the frontend's requests, and L3 also its state. A *profile* is a group of calls.
-`Summary.weighed` has the results of all played scenarios.
-"""
+"""Formats a run for the terminal."""
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

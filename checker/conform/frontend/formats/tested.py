@@ -7,9 +7,7 @@ for it passes with all its steps. Random scenarios name no rules.
 from collections.abc import Collection, Iterator, Sequence
 
 from malachi_model.checker.calls.operations import OPERATIONS
-from malachi_model.checker.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
     unobserved_spec_rules,

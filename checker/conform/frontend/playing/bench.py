@@ -3,14 +3,9 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.conform.frontend.checking.changes import Change
-from malachi_model.checker.conform.frontend.checking.mismatches import (
-    BREAKDOWNS,
-    CallMismatch,
-)
+from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS, CallMismatch
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step

@@ -7,9 +7,7 @@ a query that is correct. So the failing run is played again, with all that the a
 from dataclasses import replace
 
 from malachi_model.checker.calls.calls import Mode
-from malachi_model.checker.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     DIFFERENCES,
     CallMismatch,

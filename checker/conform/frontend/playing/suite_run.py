@@ -4,10 +4,7 @@ A `Trial` tests one scenario on a `Bench`. A scenario that fails is played again
 flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and a
 wrong state fails at L3, and still reaches L2.
 
-The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
-also the frontend's requests, and L3 also its state.
-
-A *walk* is a random scenario. The *signature* of a mismatch is its outcome, call and wrong field.
+The *signature* of a mismatch is its outcome, call and wrong field.
 """
 
 import time
@@ -17,9 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from malachi_model.checker.calls.operations import OPERATIONS
-from malachi_model.checker.calls.serving_calls import (
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
@@ -30,24 +25,15 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 )
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE
-from malachi_model.checker.conform.frontend.checking.variants import (
-    missing_repair,
-)
-from malachi_model.checker.conform.frontend.playing.bench import (
-    Bench,
-    PlayResult,
-    missing_features,
-)
+from malachi_model.checker.conform.frontend.checking.variants import missing_repair
+from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult, missing_features
 from malachi_model.checker.conform.frontend.playing.first_wrong_call import first_wrong_call
 from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
 from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import SHOWN_BY
-from malachi_model.checker.conform.transport.channel import (
-    ChannelError,
-    Line,
-)
+from malachi_model.checker.conform.transport.channel import ChannelError, Line
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.rules.rules import Profile

@@ -15,13 +15,8 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
     CauseKey,
     Outcome,
 )
-from malachi_model.checker.conform.frontend.playing.suite_run import (
-    WALK,
-    ShrunkFailure,
-)
-from malachi_model.checker.conform.frontend.results.known_failures import (
-    CheckedResult,
-)
+from malachi_model.checker.conform.frontend.playing.suite_run import WALK, ShrunkFailure
+from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.wording import counted

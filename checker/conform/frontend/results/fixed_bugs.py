@@ -9,9 +9,7 @@ from contextlib import closing
 from dataclasses import replace
 
 from malachi_model.checker.bugs.bugs import BUGS
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES
 from malachi_model.checker.conform.frontend.checking.variants import (
     DEMANDED_TODAY,

@@ -8,10 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.calls.calls import PROFILES
-from malachi_model.checker.conform.frontend.checking.mismatches import (
-    OUTCOMES,
-    CallMismatch,
-)
+from malachi_model.checker.conform.frontend.checking.mismatches import OUTCOMES, CallMismatch
 from malachi_model.checker.conform.frontend.playing.accepted import (
     NOTHING_ACCEPTED,
     Acceptance,
@@ -31,12 +28,8 @@ from malachi_model.checker.conform.frontend.results.claims import (
     claim_of_run,
     profile_levels,
 )
-from malachi_model.checker.conform.frontend.results.hashes import (
-    causes_of_hashes,
-)
-from malachi_model.checker.conform.frontend.results.known_failures import (
-    CheckedResult,
-)
+from malachi_model.checker.conform.frontend.results.hashes import causes_of_hashes
+from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
 from malachi_model.checker.conform.source.changes import commits_behind
@@ -44,11 +37,7 @@ from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.verdicts import (
-    Failed,
-    Item,
-    Untested,
-)
+from malachi_model.checker.support.verdicts import Failed, Item, Untested
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.releases import Release
 

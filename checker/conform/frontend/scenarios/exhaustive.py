@@ -12,7 +12,7 @@ and never skipped silently.
 
 A *scope* is a small cluster that the model checker searches completely. For example, if three calls
 start in the same state there, the scenario loads that state as `base`, and makes each call on a
-fresh copy of it. A *view* is a frontend's cached copy of the control plane's metadata.
+fresh copy of it.
 """
 
 import hashlib
@@ -26,12 +26,7 @@ from typing import Any
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import plain_options
-from malachi_model.checker.calls.environment import (
-    ANSWERS,
-    Coming,
-    Injected,
-    Installed,
-)
+from malachi_model.checker.calls.environment import ANSWERS, Coming, Injected, Installed
 from malachi_model.checker.calls.events import Event, observed_rules
 from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.calls.unread_fields import UNREAD

@@ -18,9 +18,7 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     foreign_step,
     outer_event,
 )
-from malachi_model.checker.conform.frontend.checking.variants import (
-    FETCH,
-)
+from malachi_model.checker.conform.frontend.checking.variants import FETCH
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options

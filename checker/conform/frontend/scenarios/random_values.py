@@ -2,8 +2,7 @@
 
 Blindly drawn ids would nearly always be refused. So the `Walker` runs each step on the reference as
 it adds it, and mostly draws what exists by then: after a split, for example, it may read one of the
-new halves. A *view* is a frontend's cached copy of the control plane's metadata. A *head* is the
-active segment of a range. A *roll* closes it.
+new halves.
 """
 
 from collections.abc import Iterable

@@ -17,10 +17,7 @@ from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.calls.recorded_calls import ARGUMENTS, write_args
 from malachi_model.checker.calls.recorded_calls import write_reply as written_reply
 from malachi_model.checker.calls.recording_codecs import codec_for
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-    WIRE_OPERATIONS,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS, WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Fork,

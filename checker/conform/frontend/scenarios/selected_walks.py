@@ -17,16 +17,9 @@ from typing import Any
 from malachi_model.checker.calls.environment import Injected, new_backend
 from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.calls.operations import OPERATIONS
-from malachi_model.checker.calls.recorded_calls import (
-    ANSWERS,
-    ARGUMENTS,
-    read_args,
-)
+from malachi_model.checker.calls.recorded_calls import ANSWERS, ARGUMENTS, read_args
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, ViewOf
-from malachi_model.checker.conform.frontend.scenarios.scenarios import (
-    BY_OTHERS,
-    Scenario,
-)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import BY_OTHERS, Scenario
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import TopicPolicy

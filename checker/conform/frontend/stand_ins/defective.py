@@ -16,19 +16,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
 
-from malachi_model.checker.calls.calls import (
-    CALLS,
-    Answered,
-    Arguments,
-    Effects,
-    Forwarder,
-    Run,
-)
-from malachi_model.checker.calls.operations import (
-    OPERATIONS,
-    Operation,
-    operation_with,
-)
+from malachi_model.checker.calls.calls import CALLS, Answered, Arguments, Effects, Forwarder, Run
+from malachi_model.checker.calls.operations import OPERATIONS, Operation, operation_with
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     CrashError,
     ReferenceAdapter,

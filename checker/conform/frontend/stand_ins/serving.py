@@ -3,8 +3,7 @@
 Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
 
 The adapter holds only frontends. When a call needs the control plane or a store, it sends that
-request (an *effect*) to the harness, which simulates both. A *view* is a frontend's cached copy of
-the control plane's metadata.
+request (an *effect*) to the harness, which simulates both.
 """
 
 import gc
@@ -18,23 +17,10 @@ from typing import Any, BinaryIO, cast
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import Kind
-from malachi_model.checker.calls.environment import (
-    ANSWERS,
-    Effect,
-    Performed,
-    PolicyEffect,
-)
-from malachi_model.checker.calls.operations import (
-    OPERATIONS,
-    Operation,
-    wrap_operation,
-)
+from malachi_model.checker.calls.environment import ANSWERS, Effect, Performed, PolicyEffect
+from malachi_model.checker.calls.operations import OPERATIONS, Operation, wrap_operation
 from malachi_model.checker.calls.recorded_calls import metadata_of_vnode
-from malachi_model.checker.calls.serving_calls import (
-    SERVING_CALLS,
-    base_of,
-    serving_operation,
-)
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS, base_of, serving_operation
 from malachi_model.checker.calls.wire_values import as_view, ring
 from malachi_model.checker.conform.frontend.checking.refreshes import Refresh
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
