@@ -66,6 +66,7 @@ from malachi_model.spec.vocabulary import (
 SHOWN_BY: Mapping[str, tuple[str, ...]] = {
     **{bug.name: tuple(bug.scenarios) for bug in BUGS.values() if bug.scenarios},
     "expired-fence": (*BUGS["expired-fence"].scenarios, "today-a-fenced-segment-expires"),
+    "gap-before-empty": (*BUGS["gap-before-empty"].scenarios, "today-an-ancestor-ends-in-a-gap"),
     "stale-head": ("today-a-cached-segment-expires",),
     "refusal-horizon": ("today-a-planned-batch-is-refused", "today-a-produce-is-refused"),
     "refused-cursor": ("today-a-cursor-starts-the-only-segment",),
