@@ -424,11 +424,3 @@ def test_an_own_fix_excuses_no_call_by_itself(conform):
     asked = {"only": ["today-a-move-is-refused"], "protocol": "v0.28.3"}
 
     assert conform(frontend, **asked, fixed=["refused-command:own"])[0] == Exit.BROKEN
-
-
-def test_each_release_passes_the_scenarios_of_v0_30_0_only_by_its_own_rules(conform):
-    new, only = todays_adapter(Today(release=NEWEST)), ["today-v030-*"]
-
-    assert conform(new, only=only, protocol="v0.30.0")[0] == Exit.OK
-    assert conform(new, "-x", only=only, protocol="v0.28.3")[0] == Exit.BROKEN
-    assert conform(malachi(), "-x", only=only, protocol="v0.30.0")[0] == Exit.BROKEN

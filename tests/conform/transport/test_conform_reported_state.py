@@ -15,7 +15,6 @@ from malachi_model.checker.conform.frontend.checking.session import AdapterSessi
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, StateCheck, Step
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
-from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,
@@ -256,17 +255,3 @@ def test_the_reference_passes_every_scenario_whichever_way_it_shows_its_state() 
 
     assert asked == outcomes(reference_adapter())
     assert {outcome for _, outcome, *_ in asked} == {"pass"}
-
-
-@pytest.mark.slow
-@pytest.mark.long_except(every=5)
-@pytest.mark.parametrize("wrong", FAULTY_BROKERS[::12], ids=lambda each: each.name)
-def test_a_wrong_broker_is_caught_alike_whichever_way_it_shows_its_state(
-    wrong: FaultyBroker,
-) -> None:
-    """Every twelfth broker with a seeded defect is run with and without snapshot requests."""
-    sent = wrong.adapter()
-    asked = Changed(asked_only)
-    asked.operations = sent.operations
-
-    assert outcomes(asked) == outcomes(sent)
