@@ -61,6 +61,12 @@ from malachi_model.checker.support.output import say, write_file, write_json
     help="Play only every Nth random run, from run I on, for example in one job of a CI matrix.",
 )
 @click.option(
+    "--scheduler",
+    metavar="ADDRESS",
+    help="Play the runs on the workers of this Dask scheduler. Each needs Elixir, and the compiled"
+    " checkout at the same path.",
+)
+@click.option(
     "--also",
     multiple=True,
     metavar="MOVE",

@@ -1,5 +1,6 @@
 """Finds the compiled modules of a checkout."""
 
+import hashlib
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +36,12 @@ class Build:
         resource = self.tested / f"{APPLICATION}.app"
         found = VERSION.search(resource.read_text(errors="replace")) if resource.is_file() else None
         return found[1] if found else None
+
+    @property
+    def digest(self) -> str:
+        """A hash of the modules under test."""
+        modules = sorted(self.tested.glob("*.beam"))
+        return hashlib.sha256(b"".join(map(Path.read_bytes, modules))).hexdigest()
 
     @property
     def compiled_at(self) -> float:

@@ -14,6 +14,7 @@ from itertools import count, islice
 from math import inf
 from pathlib import Path
 from queue import SimpleQueue
+from random import Random
 from time import monotonic
 from typing import NamedTuple
 
@@ -22,6 +23,7 @@ from malachi_model.checker.conform.servers.causes import CAUSES
 from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES
 from malachi_model.checker.conform.servers.following import Following
 from malachi_model.checker.conform.servers.machine_runs import machine_run
+from malachi_model.checker.conform.servers.novelty import LAG, Novelty
 from malachi_model.checker.conform.servers.schedules import Schedule
 from malachi_model.checker.conform.servers.stored_schedules import stored_schedules, variation_of
 from malachi_model.checker.conform.servers.trials import Bench, Shrinking, Trial
@@ -40,7 +42,7 @@ from malachi_model.reference.releases import NEWEST, release_for
 
 DEFAULT_SECONDS = 60
 WHOLE = Shard(1, 1)
-RUNS_PER_SECOND = 5
+RUNS_PER_SECOND = 7
 """Of one core, roughly. Only the progress bar needs it."""
 RUNS_AHEAD = 4
 """So many runs for each core may wait to be counted, while an earlier one takes long."""
@@ -126,6 +128,7 @@ class Outcome:
     found_at_random: set[str] = field(default_factory=set)
     shown: dict[tuple[str, str], set[str]] = field(default_factory=dict)
     """The bugs that each stored schedule, control or given schedule has shown, by kind and name."""
+    novelty: Novelty = field(default_factory=Novelty)
     following: Following = field(default_factory=Following)
     failure: Failure | None = None
     undecided: tuple[str, str] | None = None
@@ -148,8 +151,20 @@ class Outcome:
         self.excused.update(bug for bug, _ in trial.excused)
         if task.kind == RANDOM:
             self.found_at_random |= trial.shown
+            self.novelty.note(trial.run.history, trial.entered)
         else:
             self.shown[task.kind, task.name] = trial.shown
+
+    def include(self, shard: Outcome) -> None:
+        """Count the runs of a shard."""
+        self.played += shard.played
+        self.events += shard.events
+        self.moves += shard.moves
+        self.unsupported |= shard.unsupported
+        self.excused += shard.excused
+        self.found_at_random |= shard.found_at_random
+        self.shown |= shard.shown
+        self.undecided = self.undecided or shard.undecided
 
 
 def run_campaign(request: Request) -> Outcome:
@@ -210,19 +225,22 @@ def fixed_tasks(request: Request) -> list[Task]:
     return [Task(kind, name, partial(Bench.try_schedule, schedule=it)) for kind, name, it in named]
 
 
-def random_task(request: Request, number: int) -> Task:
-    """Return the random run with a number. It depends on nothing but the request."""
+def random_task(request: Request, number: int, novelty: Novelty) -> Task:
+    """Return the next random run, which has this number among those of all shards."""
     seed = f"{request.seed}/{number}"
+    start = novelty.next_start(Random(f"start/{seed}"))  # noqa: S311 - no secret
     name = f"seed {request.seed}, run {number + 1}"
     varied = [it for it in stored_schedules() if it.bug in request.fixed and it.bug in CAUSES]
     turn, remainder = divmod(number, ONE_VARIATION_IN)
     if varied and not remainder:
         schedule = variation_of(varied[turn % len(varied)].schedule, seed)
         return Task(RANDOM, name, partial(Bench.try_schedule, schedule=schedule))
-    return Task(RANDOM, name, partial(Bench.try_random, seed=seed, moves=request.moves))
+    return Task(
+        RANDOM, name, partial(Bench.try_random, seed=seed, moves=request.moves, start=start)
+    )
 
 
-def _tasks(request: Request) -> Iterator[Task]:
+def _tasks(request: Request, novelty: Novelty) -> Iterator[Task]:
     """Yield the runs in their order, until they or the time are used up. Shows the progress."""
     fixed = fixed_tasks(request)
     in_time = request.seconds * request.jobs * RUNS_PER_SECOND
@@ -238,7 +256,7 @@ def _tasks(request: Request) -> Iterator[Task]:
             return
         METER.show(counted(played, RANDOM))
         METER.advance(RANDOM, max(of_time, played / request.random_runs))
-        yield random_task(request, number)
+        yield random_task(request, number, novelty)
 
 
 def _play_tasks(outcome: Outcome, benches: Sequence[Bench]) -> None:
@@ -254,8 +272,8 @@ def _play_tasks(outcome: Outcome, benches: Sequence[Bench]) -> None:
             idle.put(bench)
 
     pool = ThreadPoolExecutor(len(benches))
-    started = ((task, pool.submit(play, task)) for task in _tasks(outcome.request))
-    under_way = deque(islice(started, RUNS_AHEAD * len(benches)))
+    started = ((task, pool.submit(play, task)) for task in _tasks(outcome.request, outcome.novelty))
+    under_way = deque(islice(started, min(RUNS_AHEAD * len(benches), LAG)))
     try:
         while under_way and not (outcome.failure or outcome.undecided or REQUEST.is_made):
             task, future = under_way[0]

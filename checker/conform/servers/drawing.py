@@ -8,7 +8,7 @@ make a narrow race likely:
   such as a fence or a repair, and the fault hits one end of that message.
 - The links can have fixed priorities that change at a few points, as threads have in PCT.
 
-A run depends only on its seed, and not on the runs before it.
+A run depends only on its seed, and on the moves with which `novelty` may let it start.
 """
 
 from collections.abc import Collection, Sequence
@@ -22,6 +22,7 @@ from malachi_model.checker.conform.servers.schedules import (
     KINDS,
     MOST_NODES,
     Move,
+    Schedule,
     Setup,
 )
 from malachi_model.checker.conform.servers.vm import Vm
@@ -158,20 +159,40 @@ class Drawing:
     """The random choices of one run."""
 
     def __init__(
-        self, vm: Vm, seed: str, allowed: Collection[str], labels: CalmLabels | None = None
+        self,
+        vm: Vm,
+        seed: str,
+        allowed: Collection[str],
+        labels: CalmLabels | None = None,
+        start: Schedule | None = None,
     ) -> None:
         self._random = random = Random(seed)  # noqa: S311 - no secret
         self._allowed, self._labels = allowed, labels or CalmLabels()
         workloads = " ".join(_some(random, WORKLOADS, allowed, 2)).split()
+        if start:  # its settings are made for its own requests
+            workloads = sorted({str(move[0]) for move in start.moves}.intersection(REQUESTS))
         self._requests = [it for it in (*workloads, "produce", "consume") if it in allowed]
         self._faults = _some(random, FAULTS, allowed, 4)
         self._has_priorities = random.random() < PRIORITIES
         self._restart = random.choice((0, 0.3, 0.8))
         self._recent: list[str] = []
-        self.run = Run(vm, draw_setup(random, self._requests, may_shard="split-vnode" in allowed))
+        self._start = start
+        setup = draw_setup(random, self._requests, may_shard="split-vnode" in allowed)
+        self.run = Run(vm, start.setup if start else setup)
 
     def play(self) -> Run:
         """Play the run to its end."""
+        if self._start:
+            self._go_on_from(self._start)
+        else:
+            self._begin_anew()
+        # Whatever a run has done must also be right without what the nodes keep in memory.
+        if "outage" in self._allowed and self._random.random() < LAST_OUTAGE:
+            self._make("outage")
+        self.run.finish()
+        return self.run
+
+    def _begin_anew(self) -> None:
         random = self._random
         # Most jobs have nothing to do until there are records, and often sealed segments.
         for _ in range(random.choice((0, 1, 1, 2, 2, 3))):
@@ -187,11 +208,13 @@ class Drawing:
             self._make("wait", TTL_GRACE_MS)
             self._request("sweep")
             self._episode()
-        # Whatever a run has done must also be right without what the nodes keep in memory.
-        if "outage" in self._allowed and random.random() < LAST_OUTAGE:
-            self._make("outage")
-        self.run.finish()
-        return self.run
+
+    def _go_on_from(self, start: Schedule) -> None:
+        for move in start.moves:
+            self.run.make(move)
+        self._race()
+        for _ in range(self._random.randint(0, 2)):
+            self._episode()
 
     def _episode(self) -> None:
         random, cluster = self._random, self.run.cluster

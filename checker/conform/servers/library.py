@@ -11,6 +11,7 @@ from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES, FAULTS,
 from malachi_model.checker.conform.servers.reports import ServersResult, save_failure
 from malachi_model.checker.conform.servers.schedules import read_schedule
 from malachi_model.checker.conform.servers.vm import MALACHI_DRIVER
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import make_folder
 from malachi_model.checker.support.processes import cores
@@ -31,6 +32,7 @@ def check_servers(
     max_seconds: float | None = None,
     seed: int = 0,
     shard: tuple[int, int] | None = None,
+    scheduler: str | None = None,
     also: Collection[str] = (),
     without: Collection[str] = (),
     jobs: int | None = None,
@@ -49,8 +51,9 @@ def check_servers(
         raise CommandError("`runs` has to be at least 0, and `jobs` at least 1")
     if shard and not 1 <= shard[0] <= shard[1]:
         raise CommandError("`shard` has to be a pair such as (2, 4), for the second of four")
-    if shard and (schedules or walks or follow):
-        raise CommandError("--shard divides only the random runs: leave it out")
+    if (shard or scheduler is not None) and (schedules or walks or follow):
+        option = "--shard" if shard else "--scheduler"
+        raise CommandError(f"{option} divides only the random runs: leave it out")
     if walks and (schedules or base or fixed or runs is not None or max_seconds):
         raise CommandError("--walks only compares the servers with the machine: give it alone")
     if follow and (schedules or base or fixed or runs is not None or walks):
@@ -73,7 +76,10 @@ def check_servers(
         driver=MALACHI_DRIVER if driver is None else Path(driver),
     )
     folder = None if out is None else make_folder(Path(out))
-    outcome = run_campaign(request)
+    if scheduler is None:
+        outcome = run_campaign(request)
+    else:
+        outcome = OPTIONS.part("conform servers --scheduler")(request, scheduler)
     case = save_failure(outcome.failure, folder) if outcome.failure and folder else None
     return ServersResult(outcome, case)
 

@@ -30,6 +30,8 @@ class Trial:
     new: list[Violation] = field(default_factory=list)
     shown: set[str] = field(default_factory=set)
     """The known bugs that it shows, whether they are excused or not."""
+    entered: dict[int, int] = field(default_factory=dict)
+    """The time at which a random run has first entered each clause of the tested code."""
 
 
 class Bench(ExitStack):
@@ -58,11 +60,14 @@ class Bench(ExitStack):
         """Play a schedule, and judge it. Raises UndecidedError."""
         return self.judge(play(self.vm, schedule))
 
-    def try_random(self, seed: str, moves: Collection[str]) -> Trial:
-        """Play the random run of a seed, and judge it. Raises UndecidedError."""
+    def try_random(self, seed: str, moves: Collection[str], start: Schedule | None = None) -> Trial:
+        """Play the random run of a seed after some moves, and judge it. Raises UndecidedError."""
         if self._labels is None:
             self._labels = calm_labels(self.vm, moves)
-        return self.judge(Drawing(self.vm, seed, moves, self._labels).play())
+        run = Drawing(self.vm, seed, moves, self._labels, start).play()
+        [found] = self.vm.ask("entered")["events"]
+        entered = dict(zip(found["clauses"], found["times"], strict=True))
+        return replace(self.judge(run), entered=entered)
 
     def judge(self, run: Run) -> Trial:
         """Find the cause of each violation of a finished run. Raises UndecidedError."""

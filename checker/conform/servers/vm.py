@@ -73,7 +73,6 @@ class Vm(ExitStack):
             stack.callback(process.kill)
             if self._core is not None:
                 os.sched_setaffinity(process.pid, {self._core})
-            if hasattr(os, "SCHED_BATCH"):
                 # Or else a thread that is woken pushes aside the one whose lock it needs.
                 os.sched_setscheduler(process.pid, os.SCHED_BATCH, os.sched_param(0))
             self.pid, self.kill = process.pid, process.kill

@@ -10,6 +10,7 @@ from malachi_model.checker.conform.servers import drawing
 from malachi_model.checker.conform.servers.builds import find_build
 from malachi_model.checker.conform.servers.campaign import Request, random_task
 from malachi_model.checker.conform.servers.causes import CAUSES
+from malachi_model.checker.conform.servers.novelty import Novelty
 from malachi_model.checker.conform.servers.schedules import (
     FORMAT,
     KINDS,
@@ -133,7 +134,7 @@ def test_a_variation_is_a_schedule_with_all_faults_and_requests_of_the_original(
 def test_every_third_random_run_varies_a_fixed_bug(tmp_path):
     request = Request(checkout=tmp_path, fixed={"first-source"})
 
-    plays = [random_task(request, number).play for number in range(6)]
+    plays = [random_task(request, number, Novelty()).play for number in range(6)]
 
     varied = [it.keywords["schedule"] for it in plays if "schedule" in it.keywords]
     assert [schedule.setup.nodes for schedule in varied] == [4, 4]

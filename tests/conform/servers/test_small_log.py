@@ -12,18 +12,18 @@ import pytest
 
 from malachi_model import check_servers
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.servers import causes, vm
+from malachi_model.checker.conform.servers import campaign, causes, novelty, trials, vm
 from malachi_model.checker.conform.servers.builds import find_build
 from malachi_model.checker.conform.servers.drawing import DEFAULT_MOVES, Drawing
 from malachi_model.checker.conform.servers.playing import play
 from malachi_model.checker.conform.servers.schedules import Schedule, Setup, parse_move
 from malachi_model.checker.support import processes
 from malachi_model.checker.support.exits import Exit
+from tests.support.harness.small_logs import DRIVER, compiled_logs
 from tests.support.outputs.junit_files import is_red, schema_errors
 from tests.support.outputs.schemas import validator
 
 HERE = Path(__file__).parent
-DRIVER = HERE / "small_log_driver.ex"
 RACES = {
     "read_then_write": {"offsets_are_unique", "acknowledged_is_durable", "keys_keep_their_order"},
     "silence_counts": {"acknowledged_is_durable"},
@@ -41,12 +41,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def logs(tmp_path_factory):
-    """A folder with a compiled checkout for each mistake, and the correct one in `none`."""
-    folder = tmp_path_factory.mktemp("logs")
-    mistakes = ["none", "escape", "real_sleep", "echo", *RACES]
-    script = [HERE / "build_small_logs.exs", folder, *mistakes]
-    subprocess.run(["elixir", "--erl", vm.VM_FLAGS, *script], check=True, capture_output=True)
-    return folder
+    return compiled_logs(tmp_path_factory.mktemp("logs"), "escape", "real_sleep", "echo", *RACES)
 
 
 @pytest.fixture(scope="module")
@@ -108,12 +103,27 @@ def test_the_correct_log_passes_and_the_checkout_is_not_touched(logs, capsys):
     assert files_of(logs) == before
 
 
-def test_the_shards_play_each_run_once_whatever_the_cores(logs):
-    def counts(**options):
-        report = checked(logs / "none", runs=5, **options).as_json()
-        return Counter({name: report[name] for name in ("runs", "events")}, **report["moves"])
+def counts(logs, **options):
+    report = checked(logs / "none", **options).as_json()
+    return Counter({name: report[name] for name in ("runs", "events")}, **report["moves"])
 
-    assert counts(shard=(1, 2)) + counts(shard=(2, 2)) == counts(jobs=2)
+
+def test_the_shards_play_each_run_once(logs):
+    halves = (counts(logs, runs=5, shard=(number, 2)) for number in (1, 2))
+
+    assert sum(halves, Counter()) == counts(logs, runs=5, jobs=2)
+
+
+def test_steered_runs_go_on_from_earlier_ones_whatever_the_cores(logs, monkeypatch):
+    for module in (novelty, campaign):
+        monkeypatch.setattr(module, "LAG", 5)
+    monkeypatch.setattr(novelty, "STEERED", 1)
+    starts = []
+    monkeypatch.setattr(trials, "Drawing", lambda *it: starts.append(it[-1]) or Drawing(*it))
+
+    assert counts(logs, runs=12) == counts(logs, runs=12, jobs=2)
+    assert len([*filter(None, starts)]) == 2 * 7
+    assert any(start and start.moves for start in starts)
 
 
 @pytest.mark.long_except("read_then_write")

@@ -47,6 +47,9 @@ defmodule Scheduler.Inside do
   @doc "Adds an event to the world's next answer to Python. `event.kind` says what it is."
   def report(event), do: tell({:report, event})
 
+  @doc "Notes when this run has first entered a clause of the tested code."
+  def enter(clause), do: :ets.member(__MODULE__, clause) or :ets.insert(__MODULE__, {clause, Clock.now()})
+
   @doc "Whether the run is being traced, so that expensive details are wanted."
   def traced?, do: :ets.member(World, :traced)
 

@@ -6,6 +6,7 @@ defmodule Scheduler.Rewrite do
     * A `receive` first waits, in virtual time, until a message matches.
     * `node()` is the virtual node, in guards too.
     * A named ETS table belongs to its virtual node.
+    * Each clause of the tested code notes that it was entered.
   """
 
   alias Scheduler.{Calls, Inside, StandIn}
@@ -16,6 +17,8 @@ defmodule Scheduler.Rewrite do
   @doc "Compiles `forms`, rewritten, as the module `name`. It exports its private functions too."
   def compile(forms, name) do
     local = for {:function, _, function, arity, _} <- forms, do: {function, arity}
+    is_tested = name not in [Scheduler.Driver | Map.values(Calls.copies())]
+    forms = if is_tested, do: note_clauses(forms, name), else: forms
     forms = Enum.flat_map(forms, &form(&1, name, MapSet.new(local)))
     options = [:binary, :return_errors, :export_all, :no_spawn_compiler_process]
     {:ok, ^name, beam} = :compile.noenv_forms(forms, options)
@@ -102,6 +105,21 @@ defmodule Scheduler.Rewrite do
         call(at, target, name, arguments)
     end
   end
+
+  # Elixir makes such a clause for each `map.field`.
+  defp note_clauses({:clause, [{:generated, true} | _], _, _, [{:var, _, _}]} = clause, _), do: clause
+
+  defp note_clauses({:clause, at, patterns, guards, body}, module) do
+    id = {:integer, at, :erlang.phash2({module, :erl_anno.line(at), patterns})}
+    {:clause, at, patterns, guards, [call(at, Inside, :enter, [id]) | note_clauses(body, module)]}
+  end
+
+  defp note_clauses(tuple, module) when is_tuple(tuple) do
+    tuple |> Tuple.to_list() |> note_clauses(module) |> List.to_tuple()
+  end
+
+  defp note_clauses(list, module) when is_list(list), do: Enum.map(list, &note_clauses(&1, module))
+  defp note_clauses(leaf, _module), do: leaf
 
   # Builds `Inside.await(fn message -> whether a clause matches it end, timeout)`.
   defp await(at, clauses, timeout) do

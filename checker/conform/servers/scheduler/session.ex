@@ -106,6 +106,11 @@ defmodule Scheduler.Session do
     World.arrive(world, link, label)
   end
 
+  defp execute(["entered"], world, _setup) do
+    {clauses, times} = :lists.unzip(:ets.tab2list(Inside))
+    World.record(world, :cp, %{clauses: clauses, times: times})
+  end
+
   defp execute(["slow", labels], world, _), do: put_in(world.network.slow, labels)
   defp execute(["crash", node], world, _), do: World.crash(world, @nodes[node])
   defp execute(["freeze", node], world, _), do: World.freeze(world, @nodes[node])
@@ -216,7 +221,8 @@ defmodule Scheduler.Session do
 
   # Elixir has a module for JSON only since 1.18.
   defp json(nil), do: "null"
-  defp json(value) when is_boolean(value) or is_integer(value), do: to_string(value)
+  defp json(value) when is_boolean(value), do: Atom.to_string(value)
+  defp json(number) when is_integer(number), do: Integer.to_string(number)
   defp json(atom) when is_atom(atom), do: json(Atom.to_string(atom))
   defp json(text) when is_binary(text), do: [?", if(plain?(text), do: text, else: escaped(text)), ?"]
   defp json(list) when is_list(list), do: [?[, Enum.map_intersperse(list, ?,, &json/1), ?]]

@@ -43,14 +43,14 @@ defmodule Scheduler.World do
   def setup do
     Process.register(self(), __MODULE__)
     Process.flag(:min_heap_size, 100_000)
-    :ets.new(__MODULE__, [:named_table, :public])
+    for table <- [__MODULE__, Inside], do: :ets.new(table, [:named_table, :public])
     Clock.setup()
     %__MODULE__{}
   end
 
   def reset(world, seed, traced?) do
     Enum.each(Map.keys(world.processes), &destroy/1)
-    :ets.delete_all_objects(__MODULE__)
+    Enum.each([__MODULE__, Inside], &:ets.delete_all_objects/1)
     if traced?, do: :ets.insert(__MODULE__, {:traced})
     Clock.set(0)
     %__MODULE__{seed: seed, traced?: traced?}
