@@ -45,11 +45,11 @@ class Checkout:
             for file in self.warm_cache.glob("kernels-*.txt"):
                 shutil.copy(file, self.cache)
 
-    def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run its `malachi-model`."""
+    def run(self, *arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
+        """Run its `malachi-model`, by default in its own folder."""
         return subprocess.run(
             [*COMMAND, *arguments],
-            cwd=self.root,
+            cwd=cwd or self.root,
             env=os.environ | self.variables,
             capture_output=True,
             text=True,
