@@ -325,6 +325,8 @@ class Limits:
     """When progress was last reported, in seconds since the search began."""
     memory: int | None = None
     """The memory limit of the process, in bytes."""
+    is_enough: Callable[[], bool] | None = None
+    """Whether the caller has seen enough states, although there are not yet `max_states`."""
 
     def seconds(self) -> float:
         """Return the time since the search began."""
@@ -335,6 +337,8 @@ class Limits:
         if REQUEST.is_made:  # a signal, such as Ctrl-C, has asked this process to stop
             return "interrupt"
         if self.max_states is not None and states > self.max_states:
+            return "max_states"
+        if self.is_enough is not None and self.is_enough():
             return "max_states"
         if self.is_out_of_time():
             return "max_seconds"

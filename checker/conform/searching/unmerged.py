@@ -98,7 +98,12 @@ class UnmergedFrontend:
         `Process.varying` then says how. Raises FrontendError.
         """
         safety = replace(model, progress=(), review=None)
-        search(safety, max_states=most_calls, options=Options(workers=1))
+        search(
+            safety,
+            max_states=most_calls,
+            options=Options(workers=1),
+            is_enough=lambda: len(self._untested) >= most_calls,
+        )
         require_no_interrupt()
         untested, self._untested = [*self._untested][:most_calls], {}
         varying = self.merged.process.varying
