@@ -12,7 +12,8 @@ from malachi_model.reference.releases import NEWEST
 BROKER = "# ---- broker "
 """The marker in the sample adapter between the protocol code and the frontend."""
 CONFIG = "malachi-conform.toml"
-ELIXIR = ("elixir", "--erl", "-noinput", "adapter.exs")
+ELIXIR = ("elixir", "--erl", "-noinput +sbwt none", "adapter.exs")
+"""Without the last flag, the VM spins while it waits for the harness."""
 """The command that starts the Elixir adapter in a checkout compiled by its build tool."""
 FIRST = f"""profiles = ["core"]
 level = "L1"

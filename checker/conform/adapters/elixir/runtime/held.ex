@@ -5,27 +5,38 @@ defmodule Conform.Held do
 
   @doc "A text that identifies it, apart from the fields that the binding ignores."
   def digest(broker) do
-    {plain, _numbers} = plain(broker, %{})
-    Base.encode16(:erlang.md5(:erlang.term_to_binary(plain)))
+    Process.put(__MODULE__, %{})
+    ignored = Map.from_keys(Conform.Binding.ignored_fields(), true)
+    Base.encode16(:erlang.md5(:erlang.term_to_binary(plain(broker, ignored))))
   end
+
+  # Each container becomes a pair of its kind and its parts, so no two terms get the same form.
+  defp plain([first | rest], ignored), do: [plain(first, ignored) | plain(rest, ignored)]
+  defp plain(term, ignored) when is_tuple(term), do: {:tuple, plain(Tuple.to_list(term), ignored)}
+  defp plain(term, ignored) when is_map(term), do: {:map, entries(:maps.to_list(term), ignored)}
 
   # A reference is only ever compared, so a number that counts them can stand for it.
-  defp plain(reference, numbers) when is_map_key(numbers, reference),
-    do: {{:reference, numbers[reference]}, numbers}
+  defp plain(reference, ignored) when is_reference(reference) do
+    case Process.get(__MODULE__) do
+      %{^reference => number} ->
+        {:reference, number}
 
-  defp plain(reference, numbers) when is_reference(reference) do
-    rows = if table?(reference), do: Enum.sort(:ets.tab2list(reference))
-    plain({reference, rows}, Map.put(numbers, reference, map_size(numbers)))
+      numbers ->
+        Process.put(__MODULE__, Map.put(numbers, reference, map_size(numbers)))
+        rows = if table?(reference), do: Enum.sort(:ets.tab2list(reference))
+        {:new_reference, plain(rows, ignored)}
+    end
   end
 
-  defp plain(map, numbers) when is_map(map) do
-    ignored =
-      for name <- Conform.Binding.ignored_fields(), is_integer(Map.get(map, name)), do: name
+  defp plain(term, _ignored), do: term
 
-    map_parts(Map.merge(map, Map.from_keys(ignored, :ignored)), numbers, &plain/2)
-  end
+  defp entries([], _ignored), do: []
 
-  defp plain(term, numbers), do: map_parts(term, numbers, &plain/2)
+  defp entries([{key, value} | rest], ignored) when is_integer(value) and is_map_key(ignored, key),
+    do: [key, {:ignored} | entries(rest, ignored)]
+
+  defp entries([{key, value} | rest], ignored),
+    do: [plain(key, ignored), plain(value, ignored) | entries(rest, ignored)]
 
   @doc "The fields in which two brokers hold different numbers, unless the binding ignores them."
   def unequal_fields(one, other) do
@@ -44,7 +55,12 @@ defmodule Conform.Held do
   defp numbers(_other), do: []
 
   @doc "A copy that shares no table with it."
-  def copy(broker), do: elem(copy(broker, %{}), 0)
+  def copy(broker), do: if(refers?(broker), do: elem(copy(broker, %{}), 0), else: broker)
+
+  defp refers?([first | rest]), do: refers?(first) or refers?(rest)
+  defp refers?(term) when is_tuple(term), do: refers?(Tuple.to_list(term))
+  defp refers?(term) when is_map(term), do: refers?(:maps.keys(term)) or refers?(:maps.values(term))
+  defp refers?(term), do: is_reference(term)
 
   defp copy(table, copies) when is_map_key(copies, table), do: {copies[table], copies}
 
