@@ -29,6 +29,7 @@ DURABLE = "acknowledged_is_durable"
 FAILED_READ = "reads_fail_only_for_a_cause"
 FORGOTTEN = "topic_stays_known"
 UNDONE = "confirmed_settings_stay"
+BREAKS = {"drop", "blip", "cut", "isolate"}
 RECOVERY_MS = 2_200
 CRASHES = {"reshard-crash"}
 """Only these bugs explain the crash of a server."""
@@ -236,6 +237,13 @@ def counter_off_edge(seen: Evidence) -> bool:
     """A node opens segments at its own counter, after a seal has cut off a primary's tail."""
     if (seen.violation.invariant, seen.violation.error) != (UNWRITABLE, "segment_overlap"):
         return False
+    # A seal that gets no reply also leaves the counter behind a batch that the fence refuses.
+    own, events = seen.violation.node, seen.history.events
+    refused_at = {it["time"] for it in events if it.get("error") == "sealed" and it["node"] == own}
+    broken_at = {time for time, move in seen.history.moves if move[0] in BREAKS}
+    sealed_at = [command.time for command, _ in seen.seals() if command.sender == own]
+    if any(time < max(sealed_at, default=0) for time in refused_at & broken_at):
+        return True
     ends = {segment.id: segment.end or 0 for _, segment in seen.seals()}
     return any(
         segment.id in ends and segment.end_at(node) > ends[segment.id]

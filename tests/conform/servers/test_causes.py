@@ -192,6 +192,11 @@ CASES = {
         [seal(segment(2, 1, 1, length=1))],
         ["counter-off-edge"],
     ),
+    "a refused batch without a break": (
+        unwritable("segment_overlap"),
+        [{"kind": "answer", "node": "n2", "error": "sealed"}, replace(seal(SEALED), sender="n2")],
+        [],
+    ),
     "no tail was cut": (unwritable("segment_overlap"), [seal(SEALED)], []),
     "another error": (unwritable("no_quorum"), [seal(segment(2, 1, 1, length=1))], []),
     "expired-range": (
@@ -407,6 +412,14 @@ def test_a_view_is_not_current_if_a_command_came_after_the_request(kinds, count)
     answer = {"node": "n1", "id": 1, "error": "invalid_position", "segments": [described()]}
 
     assert len([*judging.harms_of_answer(answer, history)]) == count
+
+
+@pytest.mark.parametrize(("sealer", "expected"), [("n2", ["counter-off-edge"]), ("n1", [])])
+def test_a_lost_seal_explains_a_counter_only_at_its_own_node(sealer, expected):
+    history = history_of("drop n2 cp", replace(seal(SEALED), sender=sealer))
+    history.events.append({"kind": "answer", "node": "n2", "error": "sealed", "time": 0})
+
+    assert causes_of(unwritable("segment_overlap"), history) == expected
 
 
 def test_each_seal_beyond_all_copies_is_a_violation_of_its_own():
