@@ -193,7 +193,10 @@ def load_known_failures(
 
 
 def with_closed_bug(entry: KnownFailure, release: Release) -> KnownFailure:
-    """Mark a known failure that names a closed bug, in its reason or through its scenario."""
+    """Mark a known failure that names a closed bug, in its reason or through its scenario.
+
+    A marked failure need not occur. So a word in the user's `reason` can change the verdict.
+    """
     words = re.findall(r"[\w-]+", entry.reason)
     for bug in BUGS.values():
         is_named = bug.name in words or entry.id in {*bug.scenarios, *SHOWN_BY.get(bug.name, ())}

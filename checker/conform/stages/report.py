@@ -30,7 +30,10 @@ from malachi_model.checker.support.wording import printable, unknown
 
 
 def report(results: Results, conclusion: Conclusion) -> Exit:
-    """Write all reports. Then raise the error that has ended the run, or return its exit code."""
+    """Write all reports. Then raise the error that has ended the run, or return its exit code.
+
+    If a file cannot be written, the run is judged again with that error, and cannot pass.
+    """
     summary, trouble, asked = results.summary, results.trouble, results.plan.asked
     if not isinstance(results.plan.welcome, Welcome):
         return _report_no_start(results, conclusion)
@@ -122,7 +125,7 @@ def _rewrite_known(path: Path, results: Results) -> None:
 
 
 def _rewrite_accepted(path: Path, summary: Summary) -> None:
-    """Replace the accepted changes in a file, and keep the rest."""
+    """Replace all accepted changes in a file, even those against another release or level."""
     if not (summary.changes or path.is_file()):
         return
     with locked(path):

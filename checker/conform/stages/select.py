@@ -77,6 +77,7 @@ def select(asked: RunOptions) -> Plan:
         if inputs is None:
             _announce(release_line(asked.adapter, welcome))
             asked = replace(asked, adapter=asked.adapter.after(welcome))
+            # The bench was made before the welcome, and may have assumed another release.
             bench.protocol, inputs = asked.adapter.declared, _read_inputs(asked)
         return _plan_for(asked, bench, welcome, inputs)
     except (StartError, WelcomeError) as error:

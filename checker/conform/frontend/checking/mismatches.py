@@ -119,7 +119,7 @@ class CallMismatch:
 
     @property
     def symptom(self) -> str:
-        """The signature, and how the values differ."""
+        """The signature, and how the values differ. Accepted changes match this exact text."""
         return f"{self.signature}: {self.difference}"
 
     @property
@@ -138,7 +138,10 @@ class CallMismatch:
 
     @property
     def difference(self) -> str:
-        """How they differ, such as `expected no_replicas, got a crash`. Files store this."""
+        """How they differ, such as `expected no_replicas, got a crash`.
+
+        Users' known failures and accepted changes match this text, so other words change verdicts.
+        """
         expected, got = self.kinds
         if got == expected:
             got = f"another {got}"

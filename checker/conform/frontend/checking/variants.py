@@ -121,7 +121,7 @@ def bring_through(
 
 @dataclass(frozen=True, slots=True)
 class DeclaredProtocol:
-    """The protocol that the configuration, or the header of a log, asks for."""
+    """The protocol that the options (see `AdapterSpec.declared`) or a log's header ask for."""
 
     today: Today | None = None
     """A release of Malachi without the fixed bugs; None for the documented protocol."""

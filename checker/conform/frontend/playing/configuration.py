@@ -128,7 +128,10 @@ class AdapterSpec:
 
     @property
     def declared(self) -> DeclaredProtocol:
-        """The protocol that the frontend has to follow."""
+        """The protocol of the scenarios, from which `Bench.play` removes the adapter's `unseen`.
+
+        While `needs_version` holds, it assumes the newest release. `after` settles that.
+        """
         repairs = VISIBLE.intersection(self.repairs + self.fixed.repairs)
         return DeclaredProtocol(self.today, repairs, local_fixes_of(self.fixed))
 
