@@ -31,12 +31,15 @@ from malachi_model.spec.vocabulary import (
     Count,
     Cursor,
     Dispatch,
+    Millis,
     Offset,
     RangeId,
     Record,
+    Roll,
     TopicName,
 )
 
+FencesToSend = Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]]
 SetBrokers = Callable[..., Frontend | InvalidArgument]
 
 
@@ -70,6 +73,7 @@ def with_frontend(
         command=command,
         bring=_newest,
     )
+    own = replace(own, fences_to_send=partial(_once_the_delay_is_over, own.fences_to_send))
     if is_today:
         own = _TodaysServer(frontend).put_into(own)
     if own.keep_sets_full is not None:
@@ -78,6 +82,19 @@ def with_frontend(
     if "no-replay" in rules.repairs:  # the frontend may keep the topic of each command that it gets
         around = (("install", partial(_replay_since_the_read, own)), *around)
     return replace(own, around=around)
+
+
+def _once_the_delay_is_over(
+    fences_to_send: FencesToSend, front: Frontend, now: Millis, retry_after: Millis
+) -> tuple[Frontend, tuple[Roll, ...]]:
+    """The machine's clock stands still, so it says by a delay of 0 that the time has passed.
+
+    A frontend may wait for more than the delay, and a real clock would end that wait too.
+    """
+    front, sent = fences_to_send(front, now, retry_after)
+    if retry_after or front.rolling.keys() <= {roll.range_id for roll in sent}:
+        return front, sent
+    return fences_to_send(front, now, Millis(-1))
 
 
 def _newest(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:

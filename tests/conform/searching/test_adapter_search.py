@@ -81,6 +81,18 @@ def test_a_seal_keeps_the_day_that_the_machine_gave_it():
     assert found.verdict == "holds", str(found)
 
 
+@pytest.mark.parametrize(
+    ("quirks", "verdict"),
+    [(["patient"], "holds"), (["no-retry"], "broken"), (["patient", "unsigned"], "undecided")],
+)
+def test_a_retry_that_waits_for_the_clock_is_no_harm(quirks, verdict):
+    configure(*quirks)
+
+    found = check(f"{SMALL},lose=1,frontends=1", adapter=CONFIG)
+
+    assert found.verdict == verdict, str(found)
+
+
 def test_a_pass_says_what_it_covers(checked):
     configure()
 

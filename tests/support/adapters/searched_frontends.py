@@ -62,6 +62,16 @@ def clear_roll(original, front, roll, *given):
     return after, reply
 
 
+def retry_later(original, front, now, retry_after):
+    """Send a fence again only once the delay is over, and not as it ends."""
+    return original(front, now, retry_after + 1)
+
+
+def never_retry(original, front, now, _retry_after):
+    """Send each fence only once."""
+    return original(front, now, 10**9)
+
+
 def read_nothing(original, front, *given):
     """Answer as if no store had a record, without asking one."""
     return original(front, *given[:-1], lambda *_: Eof())
@@ -78,6 +88,9 @@ class Quirky:
             operations["record_fence"] = operation_with("record_fence", seal_too_short)
         if "blind" in quirks:
             operations["read_consume"] = operation_with("read_consume", read_nothing)
+        for quirk, retry in (("patient", retry_later), ("no-retry", never_retry)):
+            if quirk in quirks:
+                operations["fences_to_send"] = operation_with("fences_to_send", retry)
         if "missing" in quirks:
             del operations["record_fence"]
         operations = {op: it for op, it in operations.items() if f"no-{op}" not in quirks}
@@ -110,7 +123,8 @@ class Quirky:
         if op == "record_fence" and "hang" in self.quirks:
             Path("hanging").touch()
             time.sleep(60)
-        if op == "record_fence" and "crash" in self.quirks:
+        is_refused = "unsigned" in self.quirks and message.get("args", {}).get("retry_after") == -1
+        if is_refused or (op == "record_fence" and "crash" in self.quirks):
             return {"type": "crash", "id": message["id"], "kind": "other", "message": "no clause"}
         if "no-digest" in self.quirks:
             message.pop("digest", None)
