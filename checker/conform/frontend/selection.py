@@ -101,7 +101,7 @@ class ConformSettings:
         against = f"{self.release.version if self.release else 'documented'} at {level}"
         notes = [
             f"The changes that were accepted against {other} do not apply: this run compares"
-            f" with {against}."
+            f" with {against}. --accept removes them."
             for other in sorted({entry.against for entry in entries} - {against})
         ]
         own = tuple(entry for entry in entries if entry.against == against)

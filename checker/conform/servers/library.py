@@ -53,7 +53,7 @@ def check_servers(
         raise CommandError("`shard` has to be a pair such as (2, 4), for the second of four")
     if (shard or scheduler is not None) and (schedules or walks or follow):
         option = "--shard" if shard else "--scheduler"
-        raise CommandError(f"{option} divides only the random runs: leave it out")
+        raise CommandError(f"{option} does not go with --schedule, --walks or --follow")
     if walks and (schedules or base or fixed or runs is not None or max_seconds):
         raise CommandError("--walks only compares the servers with the machine: give it alone")
     if follow and (schedules or base or fixed or runs is not None or walks):
