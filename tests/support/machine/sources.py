@@ -86,7 +86,7 @@ class Sources:
             (folder / f"{module}.py").write_text(text, "utf-8")
         (folder / "optional").symlink_to(Path(machine.__file__).with_name("optional"))
         spec = spec_from_file_location(MACHINE, folder / "__init__.py")
-        import_module(f"{ITS_SEARCH}.model")  # so that all else which it needs is imported for good
+        Machine()  # so that all else which it needs is imported for good
         real = _take_modules()
         sys.modules[MACHINE] = package = module_from_spec(spec)
         try:
@@ -108,8 +108,8 @@ class Machine(SimpleNamespace):
     def __init__(self):
         for name in ("state", "actions", "invariants"):
             setattr(self, name, import_module(f"{MACHINE}.{name}"))
-        for name in ("model", "passes", "transitions"):
-            setattr(self, name, import_module(f"{ITS_SEARCH}.{name}"))
+        for name in ("searching.model", "searching.passes", "counterexamples.transitions"):
+            setattr(self, name.partition(".")[2], import_module(f"{ITS_SEARCH}.{name}"))
 
     def start(self, protocol, **constants):
         """Return the initial state of one of the `PROTOCOLS`."""
