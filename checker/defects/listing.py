@@ -12,7 +12,6 @@ from malachi_model.checker.defects import (  # noqa: F401 # what they seed is ke
 )
 from malachi_model.checker.defects.registering import SEEDED, SeededDefect
 
-SEEDED_BY_NAME: Mapping[str, SeededDefect] = {
-    each.name: each for each in sorted(SEEDED, key=lambda defect: defect.number)
-}
-"""Those without a number come first, in the order of their definitions."""
+ALL_SEEDED = tuple(sorted(SEEDED, key=lambda defect: defect.number))
+"""Those without a number come first. Such a defect may test several invariants, under one name."""
+SEEDED_BY_NAME: Mapping[str, SeededDefect] = {each.name: each for each in ALL_SEEDED}

@@ -3,15 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import fields
 
-from malachi_model.checker.defects.listing import SEEDED_BY_NAME
+from malachi_model.checker.defects.listing import ALL_SEEDED
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 
-DEFECTS_BY_NAME: Mapping[str, Defect] = {
-    name: Defect(*(getattr(each, it.name) for it in fields(each)))
-    for name, each in SEEDED_BY_NAME.items()
-}
-DEFECTS: tuple[Defect, ...] = tuple(each for each in DEFECTS_BY_NAME.values() if each.number)
-UNNUMBERED: tuple[Defect, ...] = tuple(each for each in DEFECTS_BY_NAME.values() if not each.number)
+_ALL = [Defect(*(getattr(each, it.name) for it in fields(each))) for each in ALL_SEEDED]
+DEFECTS_BY_NAME: Mapping[str, Defect] = {each.name: each for each in _ALL}
+DEFECTS: tuple[Defect, ...] = tuple(each for each in _ALL if each.number)
+UNNUMBERED: tuple[Defect, ...] = tuple(each for each in _ALL if not each.number)
 """The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
 """Maps the id of a former known counterexample to the id of the defect that replaced it.
