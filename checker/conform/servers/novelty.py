@@ -1,8 +1,8 @@
 """Steers the random runs towards code that few of them have reached.
 
-Each run reports when it first entered each clause of the tested code. If no earlier run has entered
+Each run reports when it first entered each branch of the tested code. If no earlier run has entered
 one, that moment is kept. A later run may replay the moves up to just before such a moment, and go
-on with other faults. The rarer the clause still is, the likelier is that.
+on with other faults. The rarer the branch still is, the likelier is that.
 
 For example, run 40 is the first in which the scrubber repairs a copy, 9,000 ms after the boot. Run
 90 repeats its moves until 8,999 ms, and then drops the connection that carries the repair.
@@ -25,10 +25,10 @@ STEERED = 1 / 3
 
 @dataclass(slots=True)
 class Moment:
-    """The moves that lead up to some clauses."""
+    """The moves that lead up to some branches."""
 
     start: Schedule
-    clauses: list[int]
+    branches: list[int]
     replays: int = 0
 
 
@@ -37,13 +37,13 @@ class Novelty:
 
     def __init__(self) -> None:
         self.runs_through = Counter[int]()
-        """For each clause, how many runs have entered it."""
+        """For each branch, how many runs have entered it."""
         self._moments: list[Moment] = []
         self._unread = deque[tuple[History, Mapping[int, int]]]()
         self._started = 0
 
     def note(self, history: History, entered: Mapping[int, int]) -> None:
-        """Take a finished run, and the time at which it first entered each clause."""
+        """Take a finished run, and the time at which it first entered each branch."""
         self._unread.append((history, entered))
 
     def next_start(self, random: Random) -> Schedule | None:
@@ -58,16 +58,16 @@ class Novelty:
         return moment.start
 
     def _weight(self, moment: Moment) -> float:
-        rarest = min(map(self.runs_through.__getitem__, moment.clauses))
+        rarest = min(map(self.runs_through.__getitem__, moment.branches))
         return 1 / (rarest + moment.replays) ** 2
 
     def _learn(self, history: History, entered: Mapping[int, int]) -> None:
         new: dict[int, list[int]] = defaultdict(list)
-        for clause in entered.keys() - self.runs_through.keys():
-            new[entered[clause]].append(clause)
-        for time, clauses in sorted(new.items()):
+        for branch in entered.keys() - self.runs_through.keys():
+            new[entered[branch]].append(branch)
+        for time, branches in sorted(new.items()):
             start = Schedule(history.setup, moves_before(time, history.moves))
-            self._moments.append(Moment(start, clauses))
+            self._moments.append(Moment(start, branches))
         self.runs_through.update(entered.keys())
 
 

@@ -31,7 +31,7 @@ class Trial:
     shown: set[str] = field(default_factory=set)
     """The known bugs that it shows, whether they are excused or not."""
     entered: dict[int, int] = field(default_factory=dict)
-    """The time at which a random run has first entered each clause of the tested code."""
+    """The time at which a random run has first entered each branch of the tested code."""
 
 
 class Bench(ExitStack):
@@ -66,7 +66,7 @@ class Bench(ExitStack):
             self._labels = calm_labels(self.vm, moves)
         run = Drawing(self.vm, seed, moves, self._labels, start).play()
         [found] = self.vm.ask("entered")["events"]
-        entered = dict(zip(found["clauses"], found["times"], strict=True))
+        entered = dict(zip(found["branches"], found["times"], strict=True))
         return replace(self.judge(run), entered=entered)
 
     def judge(self, run: Run) -> Trial:

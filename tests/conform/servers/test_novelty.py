@@ -27,7 +27,7 @@ def test_the_moves_end_just_before_a_time(time, expected):
     assert moves_before(time, MOVES) == expected
 
 
-def test_a_rare_clause_gets_the_most_runs_but_only_after_the_lag():
+def test_a_rare_branch_gets_the_most_runs_but_only_after_the_lag():
     novelty, random, starts = Novelty(), Random(0), []
     for number in range(200):
         start = novelty.next_start(random)

@@ -108,7 +108,7 @@ defmodule Scheduler.Session do
 
   defp execute(["entered"], world, _setup) do
     {clauses, times} = :lists.unzip(:ets.tab2list(Inside))
-    World.record(world, :cp, %{clauses: clauses, times: times})
+    World.record(world, :cp, %{branches: clauses, times: times})
   end
 
   defp execute(["slow", labels], world, _), do: put_in(world.network.slow, labels)

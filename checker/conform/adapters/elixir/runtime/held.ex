@@ -32,8 +32,9 @@ defmodule Conform.Held do
 
   defp entries([], _ignored), do: []
 
-  defp entries([{key, value} | rest], ignored) when is_integer(value) and is_map_key(ignored, key),
-    do: [key, {:ignored} | entries(rest, ignored)]
+  defp entries([{key, value} | rest], ignored)
+       when is_integer(value) and is_map_key(ignored, key),
+       do: [key, {:ignored} | entries(rest, ignored)]
 
   defp entries([{key, value} | rest], ignored),
     do: [plain(key, ignored), plain(value, ignored) | entries(rest, ignored)]
@@ -59,7 +60,10 @@ defmodule Conform.Held do
 
   defp refers?([first | rest]), do: refers?(first) or refers?(rest)
   defp refers?(term) when is_tuple(term), do: refers?(Tuple.to_list(term))
-  defp refers?(term) when is_map(term), do: refers?(:maps.keys(term)) or refers?(:maps.values(term))
+
+  defp refers?(term) when is_map(term),
+    do: refers?(:maps.keys(term)) or refers?(:maps.values(term))
+
   defp refers?(term), do: is_reference(term)
 
   defp copy(table, copies) when is_map_key(copies, table), do: {copies[table], copies}
