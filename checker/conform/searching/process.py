@@ -321,7 +321,8 @@ class Process:
             op, how = str(sent.get("op", sent["type"])), text(heard["kind"], "kind")
             if (op, how) == ("set_brokers", "argument"):  # some languages refuse by raising
                 return {"value": WIRE_OPERATIONS[op].reply.encode(INVALID_ARGUMENT)}
-            if op == "fences_to_send" and sent["args"]["retry_after"] < 0:  # no server gives that
+            given = sent.get("args")
+            if isinstance(given, dict) and given.get("retry_after") == -1:  # no server gives that
                 reason = "it waits for a clock that stands still, and refuses a negative delay"
                 raise FrontendError(Untested(op, reason), self.bench.stderr_tail())
             if how == messages.UNTRANSLATED:
