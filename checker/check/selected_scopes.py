@@ -7,7 +7,7 @@ from functools import partial
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
-    find_among,
+    listed_machine_scope,
     listed_machine_scopes,
 )
 from malachi_model.checker.machine.scopes.machine_scopes import (
@@ -59,9 +59,7 @@ SCOPES: Iterable[Scope] = _ListedScopes()
 def scope_named(name: str, experiment: Experiment = NO_EXPERIMENT) -> Scope | None:
     """Return the scope of this name, or None. A scope of the machine loads no other model."""
     if is_of_machine(name):
-        return find_among(listed_machine_scopes(), name) or machine_scope(
-            name, OF_A_VARIANT, experiment
-        )
+        return listed_machine_scope(name) or machine_scope(name, OF_A_VARIANT, experiment)
     from malachi_model.checker.model.scopes import scopes  # noqa: PLC0415 - slow to import
 
     return scopes.scope_named(name)

@@ -35,11 +35,24 @@ def find_among(scopes: Iterable[Scope], name: str) -> Scope | None:
 @cache
 def listed_machine_scopes() -> tuple[Scope, ...]:
     """Return the scopes of the machine that `scopes.toml` lists."""
-    return tuple(
-        with_record(name, machine_scope(name, entry["sentence"]), entry)
-        for name, entry in listed_entries().items()
-        if "sentence" in entry and is_of_machine(name)
-    )
+    return tuple(map(_listed, _listed_names()))
+
+
+def listed_machine_scope(name: str) -> Scope | None:
+    """Return the listed scope that has this name in any spelling. It builds no other."""
+    wanted = parse_name(name)
+    return next((_listed(it) for it in _listed_names() if parse_name(it) == wanted), None)
+
+
+def _listed_names() -> list[str]:
+    entries = listed_entries().items()
+    return [name for name, entry in entries if "sentence" in entry and is_of_machine(name)]
+
+
+@cache
+def _listed(name: str) -> Scope:
+    entry = listed_entries()[name]
+    return with_record(name, machine_scope(name, entry["sentence"]), entry)
 
 
 def with_record(name: str, scope: Scope | None, entry: Table) -> Scope:
