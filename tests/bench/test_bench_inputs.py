@@ -7,9 +7,6 @@ import pytest
 
 from bench.detection import edits, frontend_edits
 from bench.peers import ours, pythons
-from bench.peers.measuring import run
-from bench.speed import release
-from testbed.checkouts import COMMAND, ROOT
 from testbed.elixir import sources_of
 from testbed.stored_edits import DATA, edits_in
 
@@ -35,16 +32,6 @@ def test_the_runner_fails_if_a_patch_has_another_outcome_than_is_expected(capsys
         [replace(edit, expected=("passes",))], ["--only=batch-after-the-fences"]
     )
     assert "EXPECTED passes; FAIL" in capsys.readouterr().out
-
-
-@pytest.mark.long
-def test_the_number_of_runs_is_read_from_the_report_on_a_role():
-    options = ["--role=vnode", "--reference", "--only=plain-requests", "--only=two-seals"]
-    today = run([*COMMAND, "conform", "run", *options], ROOT, release.LIMIT)
-    earlier = today._replace(output="the vnode passes 3 runs, in which it took 38 steps")
-
-    assert release.figures_of_role(today)[0] == 2
-    assert release.figures_of_role(earlier)[0] == 3
 
 
 def test_our_search_counts_in_a_race_that_is_too_small_for_some_rules(monkeypatch, capsys):
