@@ -18,7 +18,7 @@ from malachi_model.checker.report.lookup.citations import (
     code_by_spec_rule,
 )
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.extensions.tools.mutants.mutants import mutants_of
+from malachi_model.extensions.tools.mutants.mutants import mutants_named
 from malachi_model.extensions.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.extensions.tools.traceability import rule_links
 from malachi_model.extensions.tools.traceability.rule_links import (
@@ -160,7 +160,7 @@ def test_the_list_of_breaking_mutants_round_trips(tmp_path: Path) -> None:
 def recheck_mutants(chosen):
     """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
     kept = {each.rule_id: each for each in chosen}
-    mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
+    mutants = mutants_named({each.mutant for each in kept.values()}, ROOT / "reference")
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
     with Pool(ROOT, pages, 1) as pool:
         requests = (

@@ -64,24 +64,29 @@ class Mutant:
         return f"{' '.join(before.split())} => {' '.join(after.split())}"
 
 
-_made: dict[tuple[str, Path, str], tuple[Mutant, ...]] = {}
-"""A cache of each module's mutants by its name, path and source, as making them needs parsing.
+_made: dict[tuple[str, Path, str, str], tuple[Mutant, ...]] = {}
+"""A cache of mutants by their module's name, path and source, and by the function's name.
 
-The name is part of each mutant's name, and depends on the folder from which the module was found.
+The module's name is part of each mutant's, and depends on the folder from which it was found.
 """
 
 
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
     """Return every distinct mutant of every module in a folder."""
-    return tuple(mutant for page in modules_in(folder) for mutant in mutants_in(page))
+    pages = modules_in(folder)
+    return tuple(it for page in pages for part in _parts_of(page) for it in _mutants_in(page, part))
 
 
-def mutants_in(page: Module) -> tuple[Mutant, ...]:
-    """Return every distinct mutant of one module."""
-    key = page.name, page.path, page.source
-    if key not in _made:
-        _made[key] = tuple(_module_mutants(page))
-    return _made[key]
+def mutants_named(names: Iterable[str], folder: Path) -> dict[str, Mutant]:
+    """Return those of some mutants that exist, by name. Making all others would take seconds."""
+    pages = {page.name: page for page in modules_in(folder)}
+    found: dict[str, Mutant] = {}
+    for name in names:
+        module, _, rest = name.partition(":")
+        if module in pages:
+            made = _mutants_in(pages[module], rest.partition(":")[0])
+            found |= {mutant.name: mutant for mutant in made if mutant.name == name}
+    return found
 
 
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
@@ -91,12 +96,25 @@ def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> t
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
 
 
-def _module_mutants(page: Module) -> Iterator[Mutant]:
-    """Yield the mutants of a module's constants and defaults, and then those of its functions."""
-    constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
-    yield from _mutants_of_part(page, "constants", None, constants)
+def _parts_of(page: Module) -> list[str]:
+    """Return the names of a module's functions, after one for its constants and defaults."""
+    return [*dict.fromkeys(["constants", *(name for name, _ in page.functions)])]
+
+
+def _mutants_in(page: Module, part: str) -> tuple[Mutant, ...]:
+    key = page.name, page.path, page.source, part
+    if key not in _made:
+        _made[key] = tuple(_make_mutants(page, part))
+    return _made[key]
+
+
+def _make_mutants(page: Module, part: str) -> Iterator[Mutant]:
+    if part == "constants":
+        constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
+        yield from _mutants_of_part(page, part, None, constants)
     for name, function in page.functions:
-        yield from _mutants_of_part(page, name, function, list(executed_nodes(function)))
+        if name == part:
+            yield from _mutants_of_part(page, name, function, list(executed_nodes(function)))
 
 
 def _mutants_of_part(

@@ -43,7 +43,11 @@ class Module:
         self.path = path
         self.source = path.read_text("utf-8-sig")
         assert self.source.isascii(), "columns count characters as well as bytes"
-        self.tree = ast.parse(self.source)
+
+    @cached_property
+    def tree(self) -> ast.Module:
+        """The module's syntax tree."""
+        return ast.parse(self.source)
 
     @property
     def file(self) -> str:

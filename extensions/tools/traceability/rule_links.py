@@ -36,7 +36,7 @@ from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.target.report.target_defects import rules_of_defects
-from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_of
+from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_named, mutants_of
 from malachi_model.extensions.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.commands import Command, OtherCommand
@@ -339,7 +339,7 @@ def format_mutants(found: Iterable[Breaker]) -> str:
 
 def stale_entries(root: Path = ROOT) -> Iterator[str]:
     """Yield a message for each entry of `breaking.toml` whose mutant or test no longer fits."""
-    mutants = {each.name: each for each in mutants_of(root / "reference")}
+    mutants = mutants_named({each.mutant for each in listed_mutants()}, root / "reference")
     code, tests = code_by_spec_rule(root), citing_tests_by_spec_rule(root)
     for each in listed_mutants():
         mutant = mutants.get(each.mutant)

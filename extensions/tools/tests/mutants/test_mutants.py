@@ -20,9 +20,8 @@ from malachi_model.checker.support.verdicts import (
 from malachi_model.extensions.tools.commands.mutants import mutants_checklist, print_score
 from malachi_model.extensions.tools.mutants import mutation_run as running
 from malachi_model.extensions.tools.mutants.mutants import (
-    Mutant,
     Survivor,
-    mutants_in,
+    mutants_named,
     mutants_of,
     outdated_survivors,
     sample_mutants,
@@ -40,6 +39,7 @@ from malachi_model.extensions.tools.mutants.mutation_run import (
 from malachi_model.extensions.tools.mutants.operators import Module
 from malachi_model.extensions.tools.mutants.patches import is_importable
 from malachi_model.reference import rolling
+from tests.support.harness.named_mutants import mutant_named
 from tests.support.outputs.schemas import validator
 
 REFERENCE = ROOT / "reference"
@@ -82,14 +82,6 @@ def changed(folder: Path, source: str, operator: str) -> set[str]:
     """The sources of all mutants that one mutation operator makes of `source`."""
     made = mutants_of(page(folder, source).path.parent)
     return {mutant.source for mutant in made if mutant.name.split(":")[2] == operator}
-
-
-def mutant_named(name: str) -> Mutant:
-    """A mutant of a module at the top of the reference."""
-    stem = name.partition(":")[0]
-    module = Module(stem, REFERENCE / f"{stem}.py")
-    (found,) = (mutant for mutant in mutants_in(module) if mutant.name == name)
-    return found
 
 
 @pytest.mark.parametrize("operator", CHANGES)
@@ -176,13 +168,22 @@ def test_a_mutant_is_named_from_the_folder_that_was_asked_for(tmp_path: Path) ->
 
 @pytest.mark.slow
 def test_removing_one_mutant_keeps_the_rest_of_the_sample() -> None:
-    every = mutants_of(REFERENCE)
+    every = mutants_of(REFERENCE / "releases")
     some = sample_mutants(every, 300, seed=0)
 
     without = sample_mutants([mutant for mutant in every if mutant != some[0]], 299, seed=0)
 
+    assert len(every) > len(some)
     assert without == some[1:]
     assert sample_mutants(every, 300, seed=1) != some
+
+
+def test_only_a_mutant_that_exists_is_found_by_its_name(tmp_path: Path) -> None:
+    folder = page(tmp_path, "N = 2\ndef f(a):\n    return a + 1\n").path.parent
+    names = [mutant.name for mutant in mutants_of(folder)]
+    unknown = ["some:f:off_by_one:9", "some:g:off_by_one:1", "other:f:off_by_one:1", ""]
+
+    assert [*mutants_named([*names, *unknown], folder)] == names
 
 
 def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
@@ -232,7 +233,9 @@ def test_a_constant_that_breaks_its_module_does_not_import(tmp_path: Path) -> No
 
 @pytest.mark.slow
 def test_each_listed_survivor_is_a_mutant_of_the_reference_with_a_reason() -> None:
-    assert outdated_survivors(survivors(), mutants_of(REFERENCE)) == []
+    existing = mutants_named([each.name for each in survivors()], REFERENCE)
+
+    assert outdated_survivors(survivors(), existing.values()) == []
     assert [each.name for each in survivors() if len(each.reason) < 20] == []
 
 
@@ -409,8 +412,13 @@ def test_only_test_files_about_the_reference_are_run_against_mutants() -> None:
 
 @pytest.mark.slow
 def test_the_mutants_of_a_function_are_listed_with_their_changes(
-    capsys: pytest.CaptureFixture[str],
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    (tmp_path / "rolling.py").symlink_to(REFERENCE / "rolling.py")  # all modules would take seconds
+    monkeypatch.setattr(
+        "malachi_model.extensions.tools.commands.mutants.mutants_of", lambda _: mutants_of(tmp_path)
+    )
+
     code = run(["mutants", "rolling:_is_open", "--list"])
 
     lines = capsys.readouterr().out.splitlines()
