@@ -67,7 +67,8 @@ class CommandFiles:
         """Raise CommandError if a file is both an output and an input."""
         if not self._outputs or (identity := _identity_of(path)) not in self._outputs:
             return
-        if identity in self._inputs or identity in map(_identity_of, _imported_files()):
+        imported = _imported_files() if path.exists() else ()  # there are thousands
+        if identity in self._inputs or identity in map(_identity_of, imported):
             raise _refusal(path, self._inputs.get(identity, ""), self._outputs[identity])
 
 
