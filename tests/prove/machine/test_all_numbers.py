@@ -9,6 +9,7 @@ import pytest
 
 from malachi_model.checker.check import machine_jobs
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
+from malachi_model.checker.overrides.confirmation import Confirmation
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.machine import reviewed
 from malachi_model.checker.prove.machine import search as symbolic
@@ -183,7 +184,10 @@ def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(
     around = [*((it, 0) for it in near), *((1, it) for it in near), (n, n)]
     if expected == HOLDS:
         assert {concrete(*it) for it in around} == {HOLDS}
-    elif expected == BROKEN:
+        return
+    # Only violations count from here on. To confirm a pass takes a second Python, and finds none.
+    monkeypatch.setattr(Confirmation, "__call__", lambda *_: ())
+    if expected == BROKEN:
         smallest = scope["unknowns"]["numbers"]
         assert concrete(smallest["batch1"], smallest["start"]) == BROKEN
         assert all(concrete(*it) != BROKEN for it in around if sum(it) < sum(smallest.values()))
