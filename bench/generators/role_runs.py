@@ -35,7 +35,7 @@ SURVIVORS = Path(__file__).with_name("role_survivors.json")
 BUDGETS = {"store": 20_000, "vnode": 14_000, "coordinator": 15_000, "frontend": 24_000}
 """How many events and messages a role has in its runs beyond the fixed races.
 
-`python -m bench.speed.release PATH --only roles` shows how long the default test then takes.
+They decide how long the default `conform run --role` takes.
 """
 SEEDS = 39
 

@@ -65,7 +65,7 @@ from testbed.walks.walk_lines import encode_walk
 WALKS, COST = 33, 75
 """How many walks of all profiles grow, and to which `Draft.cost`.
 
-`python -m bench.speed.release PATH --only conform` shows how long the default run then takes.
+They decide how long the scenarios of the default `conform run` take.
 """
 TRIES, MOVES, LEAST_WORTH = 120, 32, 1.5
 """How often a walk may grow, of how many moves the best is taken, and what that has to add."""
