@@ -74,6 +74,7 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
+    joined_title,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.versions.evidence import gathering
@@ -357,7 +358,7 @@ class Fixes(Subject):
         limits = limits_of_shrinking() if results.is_broken else self._limits(results)
         protocol = protocol_of_release(self.fixed.release)
         return Checklist(
-            f"{protocol.title}; {self.fixed.title}",
+            joined_title("; ".join, protocol.title, self.fixed.title),
             "nothing is broken apart from the remaining known bugs",
             items,
             " ".join(limits),

@@ -32,6 +32,7 @@ from malachi_model.checker.support.verdicts import (
     Failed,
     Item,
     Passed,
+    Title,
     Untested,
     conclude,
     without_early_doubts,
@@ -121,14 +122,17 @@ def _protocols_of(results: Results) -> list[Protocol]:
     return sorted(dict.fromkeys(found or results.plan.protocols), key=table.rank_of)
 
 
-def _title(protocols: Sequence[Protocol], left_out: Sequence[Protocol]) -> str:
-    today = f", with Malachi {NEWEST.version} as today's" if TODAY in protocols else ""
+def _title(protocols: Sequence[Protocol], left_out: Sequence[Protocol]) -> str | Title:
+    def with_release(name: str) -> str | Title:
+        text = f"{name}, with Malachi {NEWEST.version} as today's"
+        return Title(text, name, NEWEST.version) if TODAY in protocols else name
+
     if set(protocols) >= set(all_protocols()):
-        return f"all {len(protocols)} protocols{today}"
+        return with_release(f"all {len(protocols)} protocols")
     if {*protocols, *left_out} >= set(all_protocols()):
         return f"{len(protocols)} protocols"  # a sample for a hook, whose lines have to be short
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
-    return protocols[0].title if len(names) == 1 else f"{listed(names)} protocols{today}"
+    return protocols[0].title if len(names) == 1 else with_release(f"{listed(names)} protocols")
 
 
 def _limits_of_a_pass(results: Results, protocols: Sequence[Protocol]) -> Iterator[str]:

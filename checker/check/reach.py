@@ -13,7 +13,7 @@ from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.verdicts import Checklist, Item
+from malachi_model.checker.support.verdicts import Checklist, Item, Title, joined_title
 from malachi_model.checker.support.wording import listed
 
 if TYPE_CHECKING:
@@ -32,8 +32,10 @@ def plan_for_conditions(
     doubts: Doubts = tuple,
 ) -> Plan:
     """Return a plan that searches each of the plan's budgets for each condition."""
-    titles = sorted({protocol_of(scope).title for scope in plan.scopes})
-    subject = Conditions([*conditions], ", ".join(titles) + (f"; {fixed.title}" if fixed else ""))
+    title = joined_title(", ".join, *sorted({protocol_of(scope).title for scope in plan.scopes}))
+    if fixed:
+        title = joined_title("; ".join, title, fixed.title)
+    subject = Conditions([*conditions], title)
     jobs = [
         Job(
             f"{name} in {scope.name}",
@@ -87,7 +89,7 @@ class Conditions(Subject):
     """The conditions of `--reach`."""
 
     names: Sequence[str]
-    protocol: str
+    protocol: Title
     title, heading = "reach", "Reachability"
 
     def checklist(self, _results: Results, items: Sequence[Item], /) -> Checklist:

@@ -27,6 +27,7 @@ from malachi_model.checker.support.verdicts import (
     Failed,
     Item,
     Passed,
+    Title,
     Untested,
     protocol_title,
 )
@@ -131,7 +132,7 @@ def frozen_revision(case: Case) -> int | None:
     return None if revision == target_player().latest else revision
 
 
-def protocol_of_case(case: Case) -> str:
+def protocol_of_case(case: Case) -> str | Title:
     """Return how a verdict names the rules on which a case has run."""
     match case:
         case TargetCase():

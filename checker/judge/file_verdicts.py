@@ -6,7 +6,14 @@ from dataclasses import dataclass, replace
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import Format, complain, flush_stdout, say
-from malachi_model.checker.support.verdicts import Checklist, Conclusion, Item, conclude
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Conclusion,
+    Item,
+    Title,
+    conclude,
+    joined_title,
+)
 
 UNKNOWN_PROTOCOL = "protocol unknown"
 """What a verdict says if no file could be read far enough to tell its protocol."""
@@ -56,10 +63,14 @@ class JudgeOutcome:
         return end_with_verdict(self.checklist)
 
 
-def joined_protocols(titles: Iterable[str]) -> str:
+def joined_protocols(titles: Iterable[str | Title]) -> Title:
     """Return how a verdict names the protocols of several files, each once."""
-    known = {part for title in titles for part in title.split("; ")} - {UNKNOWN_PROTOCOL}
-    return "; ".join(sorted(known)) or UNKNOWN_PROTOCOL
+
+    def join(names: list[str]) -> str:
+        known = {part for name in names for part in name.split("; ")} - {UNKNOWN_PROTOCOL}
+        return "; ".join(sorted(known)) or UNKNOWN_PROTOCOL
+
+    return joined_title(join, *titles)
 
 
 def combined_checklist(parts: Sequence[Checklist]) -> Checklist:

@@ -25,7 +25,7 @@ from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.verdicts import protocol_title, the_protocol
+from malachi_model.checker.support.verdicts import Title, as_title, protocol_title, the_protocol
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS, InvariantFiles
 from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, Release
 from malachi_model.reference.repair_table import REPAIRS
@@ -103,9 +103,10 @@ class Protocol(ABC):
         return None if self.repairs else NAMED.get(self.callers)
 
     @property
-    def title(self) -> str:
+    def title(self) -> Title:
         """How a verdict names it."""
-        return release_title(self.release) if self.release else protocol_title(self.adjective)
+        release = self.release
+        return release_title(release) if release else as_title(protocol_title(self.adjective))
 
     def can_search(self, scope: Scope) -> bool:
         """Return whether a scope can be searched with this protocol."""

@@ -20,9 +20,8 @@ gives exit code 0, and this line:
 Without `is_optional`, or with 0 runs, the verdict would be UNDECIDED.
 """
 
-import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from shutil import get_terminal_size
 from typing import Literal
@@ -35,8 +34,6 @@ from malachi_model.checker.support.wording import counted, cut_middle, listed, p
 Verdict = Literal["PASS", "FAIL", "UNDECIDED"]
 
 CUT_SHORT = "the check ended before there was a result"
-_RELEASE = re.compile(r"(?:today's protocol, )?Malachi (v\d+\.\d+\.\d+)")
-_AS_TODAYS = re.compile(r", with Malachi v[\d.]+ as today's")
 
 MOST_NAMED = 3
 """How many names, or reasons, a line gives before it only counts the others."""
@@ -86,11 +83,39 @@ class Untested:
 Item = Passed | Failed | Untested
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class Title:
+    """How a verdict names rules that may be those of a release of Malachi."""
+
+    text: str
+    without_release: str
+    """Programs compare this, so the release has a field of its own in a JSON report."""
+    release: str = ""
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def as_title(name: str | Title) -> Title:
+    """Return a title. A plain name is of no release."""
+    return name if isinstance(name, Title) else Title(name, name)
+
+
+def joined_title(join: Callable[[list[str]], str], *names: str | Title) -> Title:
+    """Return one title for several, with the first of their releases."""
+    parts = [as_title(name) for name in names]
+    return Title(
+        join([part.text for part in parts]),
+        join([part.without_release for part in parts]),
+        next((part.release for part in parts if part.release), ""),
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class Checklist:
     """What the user asked to have checked, and what became of each item."""
 
-    protocol: str
+    protocol: str | Title
     """Whose rules applied, such as `target protocol, frozen revision 1`."""
     claim: str
     """What a pass shows, such as `no invariant is violated`."""
@@ -108,7 +133,7 @@ class Conclusion:
 
     verdict: Verdict
     exit_code: Exit
-    protocol: str
+    protocol: str | Title
     items: tuple[Item, ...]
     lines: tuple[str, ...]
     """The verdict block: a line that begins with the verdict, and up to three more."""
@@ -128,14 +153,12 @@ class Conclusion:
 
     def as_json(self) -> dict[str, object]:
         """Return the field `conclusion` of a JSON report."""
-        # Programs compare the protocol's title, so the release has a field of its own.
-        release = _RELEASE.search(self.protocol)
-        title = _RELEASE.sub("today's protocol", _AS_TODAYS.sub("", self.protocol))
+        title = as_title(self.protocol)
         return {
             "verdict": self.verdict,
             "exit_code": int(self.exit_code),
-            "protocol": title.replace("today's", "present-day"),
-            **({"release": release[1]} if release else {}),
+            "protocol": title.without_release.replace("today's", "present-day"),
+            **({"release": title.release} if title.release else {}),
             "items": [_item_as_json(item) for item in self.items],
             "lines": list(self.lines),
         }

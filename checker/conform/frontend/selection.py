@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from malachi_model.checker.bugs.bugs import BUGS
 from malachi_model.checker.calls.calls import PROFILES
 from malachi_model.checker.conform.frontend.playing.accepted import (
     DEFAULT_FILE,
@@ -39,6 +38,7 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
     todays_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
+from malachi_model.checker.conform.source.changes import checkout_in
 from malachi_model.checker.conform.transport.messages import Level, Limits
 from malachi_model.checker.json_codecs.terms import MalformedError
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
@@ -98,21 +98,23 @@ class ConformSettings:
     def acceptance(self, level: Level) -> tuple[Acceptance, list[str]]:
         """Read the accepted changes, and return a note on any that do not apply. May raise."""
         entries = read_accepted(self._file_to_read) if self._file_to_read else ()
-        against = f"{self.release.version if self.release else 'documented'} at {level}"
+        against = f"{self.adapter.declared.name} at {level}"
         notes = [
             f"The changes that were accepted against {other} do not apply: this run compares"
-            f" with {against}. --accept removes them."
+            f" with {against}. --accept renews them."
             for other in sorted({entry.against for entry in entries} - {against})
         ]
-        own = tuple(entry for entry in entries if entry.against == against)
+        # A run that accepts needs the other entries only for their reasons.
+        own = tuple(entry for entry in entries if self.accept or entry.against == against)
         known = frozenset(entry.signature for entry in self.known_failures())
-        return Acceptance(against, own, self.accept, known), notes
+        checkout = None
+        if self.release and self.adapter.argv:
+            checkout = checkout_in(self.adapter.folder or Path(), self.release)
+        return Acceptance(against, own, self.accept, known, checkout), notes
 
     def known_failures(self) -> tuple[KnownFailure, ...]:
-        """Read the known failures, and mark those that the release has closed. May raise."""
-        known = load_known_failures(self._file_to_read, self.adapter.fixed)
-        release = self.release
-        return tuple(with_closed_bug(entry, release) for entry in known) if release else known
+        """Read the known failures. Raises CommandError."""
+        return load_known_failures(self._file_to_read, self.adapter.fixed)
 
     def available_scenarios(self) -> list[Scenario]:
         """Return the scenarios to select from: the user's files, or else the built-in ones."""
@@ -190,19 +192,6 @@ def load_known_failures(
     return tuple(
         entry for entry in known if must_pass.isdisjoint({entry.id, *(entry.scenarios or ())})
     )
-
-
-def with_closed_bug(entry: KnownFailure, release: Release) -> KnownFailure:
-    """Mark a known failure that names a closed bug, in its reason or through its scenario.
-
-    A marked failure need not occur. So a word in the user's `reason` can change the verdict.
-    """
-    words = re.findall(r"[\w-]+", entry.reason)
-    for bug in BUGS.values():
-        is_named = bug.name in words or entry.id in {*bug.scenarios, *SHOWN_BY.get(bug.name, ())}
-        if is_named and bug.fixed_in and not bug.is_in(release):
-            return replace(entry, closed=f"Malachi has fixed {bug.name} in {bug.fixed_in.release}")
-    return entry
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:

@@ -180,7 +180,6 @@ class ScenarioPlayer:
             self._known = read_known_failures(self.settings)
             self.notes = [release_line(adapter, welcome)]
             self.notes += self.settings.adapter.fixed.notes()
-            self.notes += known_failures.closed_bug_notes(self._known.values())
         return welcome
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
 from malachi_model.checker.conform.frontend.playing.configuration import (
+    AdapterSpec,
     protocol_settings,
 )
 from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of
@@ -34,13 +35,12 @@ from malachi_model.checker.machine.user_code.experiments import NO_EXPERIMENT, E
 from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.cases.migration import without_later_repairs
-from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.rules.repairs import protocol_adjective
 from malachi_model.checker.scope_files.scope_levels import Level
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
-from malachi_model.checker.support.verdicts import Untested, protocol_title
+from malachi_model.checker.support.verdicts import Title, Untested, joined_title, protocol_title
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.releases import NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
@@ -53,7 +53,7 @@ class Selection(NamedTuple):
     setup: Setup
     budgets: list[Budget]
     untested: list[Untested]
-    title: str
+    title: Title
     """How the verdict names the protocol."""
 
     @property
@@ -66,26 +66,24 @@ class Selection(NamedTuple):
 def select(
     setup: Setup,
     names: Sequence[str],
-    protocol: str | None,
-    repairs: Collection[str],
+    protocol: str | None = None,
+    repairs: Collection[str] = (),
     experiment: Experiment = NO_EXPERIMENT,
 ) -> Selection:
-    """Return the budgets of some names. By default they have the adapter's protocol."""
-    if protocol == "target":
-        raise CommandError("the machine runs no roles of the target protocol: leave that out")
+    """Return the budgets of some names. They have the adapter's protocol, or that of options."""
+    setup = _with_options(setup, protocol, repairs)
+    declared, fixed = setup.adapter.declared, setup.adapter.fixed
+    protocol, repairs = "today" if declared.today else "documented", declared.of_machine
     if len(repairs) == len(REPAIRS):
         protocol, repairs = "repaired", ()
-    setup = _with_protocol(setup, protocol or ("documented" if repairs else setup.adapter.protocol))
-    protocol = setup.adapter.protocol
-    fixed = setup.adapter.fixed if protocol == "today" else NO_FIXES
     budgets: list[Budget] = []
     untested: list[Untested] = []
-    if setup.adapter.fixed and not fixed:
-        is_optional = not setup.adapter.fixed.own_ways  # nothing else would test those
-        untested.append(Untested("`fixed`", "it needs today's protocol", is_optional=is_optional))
     for name in dict.fromkeys(names):
         if name == MACHINE:
-            for found in (*_of_fixed_bugs(fixed), *_defaults(protocol, repairs, experiment)):
+            for found in (
+                *_of_fixed_bugs(setup.adapter),
+                *_defaults(protocol, repairs, experiment),
+            ):
                 budgets += [found] if isinstance(found, Budget) else []
                 untested += [found] if isinstance(found, Untested) else []
         elif case := saved_run(name):
@@ -102,17 +100,26 @@ def select(
             for scope in _budgets(name, experiment):
                 argument = scope.argument_for(_in_protocol(scope, protocol, repairs))
                 (chosen,) = _budgets(argument, experiment)
-                is_judged = fixed and _protocol_of(chosen) == "today"
+                is_judged = fixed and declared.today and _protocol_of(chosen) == "today"
                 budgets.append(Budget(chosen, "open bugs" if is_judged else "nothing"))
     if any(map(_means_today, budgets)):
         setup = setup.with_release()
         budgets = [_in_release(it, setup.adapter.release) for it in budgets]
-    title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
-    return Selection(setup, budgets, untested, f"{title}; {fixed.title}" if fixed else title)
+    title = joined_title(listed, *dict.fromkeys(_title_of(it.scope) for it in budgets))
+    if fixed:
+        title = joined_title("; ".join, title, fixed.title)
+    return Selection(setup, budgets, untested, title)
 
 
-def _with_protocol(setup: Setup, name: str) -> Setup:
-    setup = setup._replace(adapter=replace(setup.adapter, **protocol_settings(name)))
+def _with_options(setup: Setup, protocol: str | None, repairs: Collection[str]) -> Setup:
+    """Let `--protocol` and `--repairs` override the configuration, and settle the release."""
+    if protocol == "target":
+        raise CommandError("the machine runs no roles of the target protocol: leave that out")
+    if protocol == "repaired" or len(repairs) == len(REPAIRS):
+        protocol, repairs = None, REPAIRS
+    if protocol or repairs:
+        chosen = protocol_settings(protocol or "documented")
+        setup = setup._replace(adapter=replace(setup.adapter, repairs=(*repairs,), **chosen))
     return setup.with_release() if setup.adapter.needs_version else setup
 
 
@@ -179,7 +186,7 @@ def _in_release(budget: Budget, release: Release | None) -> Budget:
     return budget._replace(scope=moved)
 
 
-def _title_of(scope: Scope) -> str:
+def _title_of(scope: Scope) -> str | Title:
     release = scope.machine.release if scope.machine else None
     return release_title(release) if release else protocol_title(_protocol_of(scope))
 
@@ -218,7 +225,13 @@ def _is_current(scope: Scope) -> bool:
     return scope.machine is not None and scope.machine.release in {None, NEWEST}
 
 
-def _of_fixed_bugs(fixed: DeclaredFixes) -> Iterator[Budget | Untested]:
+def _of_fixed_bugs(adapter: AdapterSpec) -> Iterator[Budget | Untested]:
+    fixed = adapter.fixed
+    if not adapter.today:
+        for fix in fixed.entries:  # nothing else would test one in the user's own way
+            name, reason = f"the budgets of {fix.bug.name}", "they need today's protocol"
+            yield Untested(name, reason, is_optional=not fix.is_own_way)
+        return
     for fix in fixed.entries:
         # A budget's repairs cannot reach the user's frontend, so the search passes those bugs.
         scopes = budgets_of(fix.bug.name, lacking=DEMANDED_TODAY - OF_TODAY)

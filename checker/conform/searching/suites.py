@@ -26,14 +26,10 @@ ABOUT = "calls that a search of the machine has made"
 
 
 def suite_of(
-    name: str,
-    adapter: AdapterSpec,
-    limits: Limits,
-    repairs: Collection[str],
-    profiles: Collection[Profile],
+    name: str, adapter: AdapterSpec, limits: Limits, profiles: Collection[Profile]
 ) -> Exhaustive:
     """Search `machine` or one budget with an adapter, past every violation. Raises CommandError."""
-    selection = select(Setup(adapter, limits), [name], None, repairs)
+    selection, repairs = select(Setup(adapter, limits), [name]), adapter.declared.of_machine
     releases = {it.scope.machine.release for it in selection.budgets if it.scope.machine}
     today = selection.setup.adapter.today
     if releases != {today.release if today else None} or (

@@ -10,7 +10,7 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 from importlib.resources import files
 from pathlib import Path, PurePath
 from typing import NamedTuple
@@ -192,27 +192,40 @@ def touching(commits: Iterable[Commit], functions: Collection[str]) -> tuple[Com
     return tuple(commit for commit in narrowed if commit.functions)
 
 
-def commits_behind(
-    checkout: Path, release: Release, call: str, rule_id: str = ""
-) -> tuple[Commit, ...]:
-    """Return the commits since a release that may explain why a call differs, the newest first.
+@dataclass(frozen=True)
+class Checkout:
+    """A checkout of Malachi, and the release with which `conform run` compares it."""
 
-    They have changed the call's function or a place of the rule, or else what most calls share.
-    Without a checkout or its history there are none.
-    """
-    source, commits = _source_and_history(checkout.resolve(), release)
-    of_rule = [place for place, rules in rules_by_place().items() if rule_id in rules]
-    for places in ((*places_of(call), *of_rule), SHARED):
-        changed = {name for place in places for name in source.changed(place, release)}
-        if found := touching(commits, changed):
-            return found
-    return ()
+    folder: Path
+    release: Release
+    source: Source
+
+    @cached_property
+    def commits(self) -> list[Commit]:
+        """Those since the release, the newest first. Without a history there are none."""
+        return history(self.folder, self.release, self.source) or []
+
+    def changed_behind(self, call: str, rule_id: str) -> set[str]:
+        """Return the changed functions that may explain why a call differs.
+
+        They belong to the call or the rule, or else to what most calls share.
+        """
+        of_rule = [place for place, rules in rules_by_place().items() if rule_id in rules]
+        own, shared = (
+            {name for place in places for name in self.source.changed(place, self.release)}
+            for places in ((*places_of(call), *of_rule), SHARED)
+        )
+        return own or shared
+
+    def hashes_behind(self, calls: Iterable[tuple[str, str]]) -> dict[str, str]:
+        """Return the hash of each such function, given calls with the rules that they break."""
+        names = {name for call in calls for name in self.changed_behind(*call)}
+        return {name: found for name in sorted(names) if (found := self.source.hash_of(name))}
 
 
-@cache
-def _source_and_history(checkout: Path, release: Release) -> tuple[Source, list[Commit]]:
+def checkout_in(folder: Path, release: Release) -> Checkout | None:
+    """Return the checkout in a folder, or None if it has none, like the folder of a port."""
     try:
-        source = read_source(checkout)
+        return Checkout(folder.resolve(), release, read_source(folder))
     except CommandError:
-        return source_of({}), []
-    return source, history(checkout, release, source) or []
+        return None

@@ -22,6 +22,7 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Untested,
     conclude,
+    joined_title,
 )
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.releases import release_for
@@ -58,7 +59,7 @@ def judge(summary: Summary) -> Conclusion:
         claim += ", and the search finds no new harm"
     protocol = release_title(summary.release) if summary.release else protocol_with(summary.repairs)
     if summary.fixed:
-        protocol += f"; {summary.fixed.title}"
+        protocol = joined_title("; ".join, protocol, summary.fixed.title)
     beyond = BEYOND_A_FRONTEND if summary.release and summary.weighed else ""
     limits = f"{summary.search.limits} {beyond}".strip()
     checklist = Checklist(protocol, claim, items, limits, _next_step(summary))
@@ -79,6 +80,12 @@ def _scenarios(summary: Summary) -> Iterator[Item]:
         # The title of a known failure that now passes begins with its scenario.
         title = cause.title.removeprefix(f"{cause.first.id} ")
         yield Failed(cause.first.id, title, CHANGED if cause.is_change else "")
+    for function in summary.edited_again:
+        yield Failed(function, "its code has changed again since it was accepted", CHANGED)
+    recorded = (found.earlier.functions for found in summary.changes if found.earlier)
+    if not summary.acceptance.checkout and any(recorded):
+        reason = "the adapter's folder lacks their source"
+        yield Untested("edits of the accepted functions", reason, is_optional=True)
     if passed := summary.counts.get("pass"):
         yield Passed("the scenarios", passed, "scenario")
     untested = [each.result for each in summary.untested]
@@ -156,6 +163,8 @@ def _after_accepting(summary: Summary, *, has_passed: bool) -> str:
     if new := sum(found.is_new for found in summary.changes):
         entries = counted(new, "new change")
         return f"Give the reason for {entries} in {summary.accepts_into}, and commit that file."
+    if any(found.entry != found.earlier for found in summary.changes):
+        return f"The entries of {summary.accepts_into} are up to date again: commit that file."
     return "There was nothing new to accept."
 
 
@@ -163,7 +172,7 @@ def _next_step(summary: Summary) -> str:
     """Return the advice that follows the verdict, or an empty string."""
     if summary.search.violation:
         return summary.search.advice
-    if summary.causes:
+    if summary.causes or summary.edited_again:
         return _after_a_difference(summary)
     if any(each.result.missing for each in summary.untested):
         return "Add the missing calls to the adapter, or select less with --profile or --only."
@@ -174,7 +183,7 @@ def _next_step(summary: Summary) -> str:
 
 def _after_a_difference(summary: Summary) -> str:
     fitting = release_for(summary.version) if summary.release and summary.version else None
-    if fitting and fitting != summary.release:
+    if summary.causes and fitting and fitting != summary.release:
         return (
             f"Your checkout has the version {summary.version}, for which we have the rules of"
             f" {fitting.version}. Choose those with `--protocol {fitting.version}`."
@@ -184,8 +193,11 @@ def _after_a_difference(summary: Summary) -> str:
             "Failed scenarios pass with fixes of ours. If you have made those, with all of their"
             f" changes, declare `{summary.undeclared}`."
         )
-    advice = "Repeat a failure with the command after `See it again:`."
-    if summary.search.is_clean and all(cause.is_change for cause in summary.causes):
+    advice = "Repeat a failure with the command after `See it again:`." * bool(summary.causes)
+    only_differs = all(cause.is_change for cause in summary.causes)
+    if only_differs and not (summary.search.has_run or summary.accepts_into):
+        advice += " If you meant the change, run all scenarios and the search with --accept."
+    if summary.search.is_clean and only_differs:
         advice = (
             "The search has found no new harm, which does not prove the change right. If you"
             " meant it, run this command again with --accept."
@@ -194,4 +206,4 @@ def _after_a_difference(summary: Summary) -> str:
         advice += " If your frontend follows another release, name that with --protocol."
     if len(summary.fixed.entries) > len(summary.fixed.own_ways):
         advice += ' For a fix that is not ours, write "BUG:own" in `fixed`.'
-    return advice
+    return advice.strip()

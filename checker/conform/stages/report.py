@@ -119,7 +119,7 @@ def _rewrite_known(path: Path, results: Results) -> None:
             *results.plan.inputs.carried,
             *load_known_failures(path if path.is_file() else None),
         )
-        text = known_failures_toml(summary.weighed, before, today())
+        text = known_failures_toml(summary.weighed, before, today(), summary.mistakes)
         _, tables = split_tables(path.read_text("utf-8") if path.is_file() else "")
         write_file(path, text + tables["accepted"])
 

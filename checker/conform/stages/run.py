@@ -141,7 +141,6 @@ def _summary_of(
         release=asked.release,
         stopped_by="-x" if asked.exitfirst and trouble is None else "",
         acceptance=plan.bench.acceptance,
-        checkout=(asked.adapter.folder or Path()) if asked.adapter.argv else None,
         accepts_into=asked.known_file if asked.accept else None,
     )
     match trouble:

@@ -51,7 +51,7 @@ def selection_for(asked: RunOptions, summary: Summary) -> Selection:
     """Return the budgets that are searched after some scenarios."""
     setup, fixed = Setup(asked.adapter, asked.limits), asked.adapter.fixed
     further = AFTER_A_DIFFERENCE if summary.differs else ()
-    selection = select(setup, [MACHINE, *further], None, asked.repairs)
+    selection = select(setup, [MACHINE, *further])
     excused = selection.budgets[-len(further) - 1].excused
     budgets = [
         # The default budgets that an open bug breaks have no recorded size.

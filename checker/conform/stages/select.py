@@ -8,7 +8,6 @@ from malachi_model.checker.conform.frontend.playing.bench import (
     needs_optional_call,
 )
 from malachi_model.checker.conform.frontend.playing.configuration import release_line
-from malachi_model.checker.conform.frontend.results import known_failures
 from malachi_model.checker.conform.frontend.results.known_failures import KnownFailure
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     SOURCES,
@@ -108,9 +107,7 @@ def _plan_for(asked: RunOptions, bench: Bench, welcome: Welcome, inputs: Inputs)
     """Choose the scenarios that an adapter supports."""
     level = asked.level or welcome.level
     bench.acceptance, of_changes = asked.acceptance(level)
-    _announce(
-        *asked.adapter.fixed.lines(), *known_failures.closed_bug_notes(inputs.known), *of_changes
-    )
+    _announce(*asked.adapter.fixed.lines(), *of_changes)
     with infrequent_gc():
         exhausted = tuple(_suite_of(scope, asked, bench) for scope in asked.scopes)
     generated = (it for suite in exhausted for it in suite.scenarios)
@@ -147,4 +144,4 @@ def _suite_of(scope: str, asked: RunOptions, bench: Bench) -> Exhaustive:
 
     if asked.adapter.address is not None:  # it may take one connection at a time
         bench.close()
-    return suites.suite_of(scope, asked.adapter, asked.limits, asked.repairs, profiles)
+    return suites.suite_of(scope, asked.adapter, asked.limits, profiles)

@@ -31,6 +31,7 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Untested,
     conclude,
+    joined_title,
 )
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.snapshots import Snapshot
@@ -292,7 +293,7 @@ def _checklist(
     runs = sum(result["paths"] for result in proof.large_runs)
     tested = [Passed("larger inputs", runs, "random run")] if runs else []
     return Checklist(
-        protocol=f"{with_defect(title, proof.defect)}, mode raft",
+        protocol=joined_title(lambda it: f"{with_defect(it[0], proof.defect)}, mode raft", title),
         claim=f"Z3 has proved {subject}",
         items=[
             *obligation_items(outcome),

@@ -92,6 +92,7 @@ def test_the_reference_goes_on_from_the_state_that_an_accepted_change_leaves():
     assert played(adapter, SEALING).outcome == "fail/state"
     assert (result.outcome, result.calls) == ("pass", 5)
     assert [it.mismatch.op for it in result.changes] == ["record_seal"]
+    assert result.changes[0].fingerprint == "9708eb79", "users' files have it"
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 D09 is a seeded defect: a seal can raise the frontend's offset counter, but never lowers it.
 """
 
+from dataclasses import replace
 from datetime import date
 from pathlib import Path
 
@@ -12,7 +13,6 @@ from malachi_model.checker.calls.operations import operation_with
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
-    format_truncated,
     summarise,
 )
 from malachi_model.checker.conform.frontend.playing.bench import Bench
@@ -28,9 +28,9 @@ from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.support.differences import PathChange
+from malachi_model.checker.support.differences import ABSENT, PathChange
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.spec.replies import SegmentExists
+from malachi_model.spec.replies import Ok, SegmentExists
 from malachi_model.spec.vocabulary import State
 from tests.conform.frontend.test_conform_orders_and_pages import with_call
 from tests.support.adapters.conformance import SERVE
@@ -54,6 +54,7 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
 
     assert run([*few, "--write-known", str(path), *WRONG]) == Exit.BROKEN
     assert {each.clause for each in read_known(path)} == {"ROL-6"}
+    assert (len(read_known(path)), path.read_text().count("[[known]]")) == (2, 1), "one cause"
     path.write_text(path.read_text().replace('reason = "to be explained"', 'reason = "why"'))
     assert run([*every, "--write-known", str(path), *WRONG]) == Exit.OK
     assert {each.reason for each in read_known(path)} == {"why"}
@@ -68,29 +69,28 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
 
 
 @pytest.mark.parametrize(
-    ("allowed", "observed"),
+    ("allowed", "observed", "kinds", "rule"),
     [
-        (State.SEALED, State.ACTIVE),
-        (True, False),
-        (2, 1),
-        (None, b"v"),
-        (b"w", b"v"),
+        (State.SEALED, State.ACTIVE, ("sealed", "active"), "expected sealed, got active"),
+        (True, False, ("True", "False"), "expected True, got False"),
+        (2, 1, ("higher", "lower"), "expected a higher number, got a lower number"),
+        (None, b"v", ("none", "bytes"), "expected none, got bytes"),
+        (ABSENT, 1, ("absent", "int"), "expected nothing, got int"),
+        (Ok(), SegmentExists(), ("Ok", "segment_exists"), "expected Ok, got segment_exists"),
+        (b"w", b"v", ("bytes", "bytes"), "expected bytes, got another bytes"),
     ],
 )
-def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden) -> None:
+def test_a_difference_keeps_the_forms_that_users_files_have(allowed, observed, kinds, rule):
     place = PathChange("state.heads[t.0]", allowed, observed)
 
     # Step 0, a read of the frontend "a", with no description and no rule.
     mismatch = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
-    golden("conform run", mismatch.difference)
-    said = mismatch.difference.replace(",", " in state.heads,")
-    if "another" in said:  # only the values say something
-        said = "expected {} in state.heads, got {}".format(
-            *map(format_truncated, (allowed, observed))
-        )
-    assert summarise(mismatch) == f"read: {said}"
+    assert mismatch.key == ("", "fail/state read state.heads", rule)
+    assert mismatch.symptom == ("fail/state", "read", "state.heads", *kinds)
+    assert replace(mismatch, outcome="fail/crash").key.rule.endswith(", got a crash")
     assert "<State" not in "".join(mismatch.lines())
+    assert "another" not in summarise(mismatch), "there, only the values say something"
 
 
 @pytest.mark.slow

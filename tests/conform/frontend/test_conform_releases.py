@@ -119,7 +119,7 @@ def test_the_search_and_the_plugin_go_by_the_version_too(configure, release):
     checked, _ = player.play_scenario(scenario)
 
     assert {budget.scope.machine.release for budget in selection.budgets} == {release}
-    assert release.version in selection.title
+    assert selection.title.release == release.version
     assert checked.result.outcome == "pass"
 
 
@@ -135,20 +135,31 @@ def test_a_saved_run_keeps_its_release(configure):
     assert budget.scope.machine.release == OLDEST
 
 
-def test_settings_for_a_bug_that_the_release_has_closed_only_get_a_note(configure, conform):
-    Path("known.toml").write_text(
-        f'[[known]]\nid = "{CHANGED}"\nsignature = "fail/state metadata state.view"\n'
-        f'reason = "the bug {CLOSED}"\nissue = "12"\nuntil = 2999-01-01\n'
-    )
+def test_a_fix_of_a_bug_that_the_release_has_closed_only_gets_a_note(configure, conform):
     configure(frontend(NEWEST, "0.30.0"), fixed=[f"{CLOSED}:own"], outside=[CLOSED])
 
-    code, said = conform("--known=known.toml")
+    code, said = conform()
 
-    assert code == Exit.OK, said
-    assert f"Malachi fixed {CLOSED}" in said
-    assert f"You can take {CHANGED} off the known failures" in said
-    configure(frontend(OLDEST, "0.28.3"))
-    assert conform("--known=known.toml")[0] == Exit.BROKEN, "there, it has to occur"
+    assert (code, f"Malachi fixed {CLOSED}" in said) == (Exit.OK, True), said
+
+
+def test_a_known_failure_has_to_occur_whatever_its_reason_says(configure, conform):
+    Path("known.toml").write_text(
+        f'[[known]]\nid = "{CHANGED}"\nsignature = "fail/state metadata state.view"\n'
+        f'reason = "unlike {CLOSED}"\nissue = "12"\nuntil = 2999-01-01\n'
+    )
+    configure(frontend(NEWEST, "0.30.0"))
+
+    assert conform("--known=known.toml")[0] == Exit.BROKEN
+
+
+def test_the_search_has_the_repairs_that_the_scenarios_demand(configure):
+    configure(reference_adapter(), protocol="documented", fixed=["split-ids"])
+    setup = configured(CONFIG)
+
+    (budget,) = select(setup, ["machine:produce=1"]).budgets
+
+    assert budget.scope.machine.repairs >= setup.adapter.declared.repairs == {"fetch-topic"}
 
 
 def test_check_reads_the_fixes_for_the_configured_release(configure):

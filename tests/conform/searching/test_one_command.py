@@ -121,7 +121,8 @@ def test_a_change_fails_without_a_claim_of_harm_until_it_is_accepted(conformed):
     assert (code, "FAIL (changed)" in said, "--accept" in said) == (Exit.BROKEN, True, True), said
     assert "A user may see" not in said
 
-    assert conformed(["today", "late"], "--accept", **CHANGED)[0] == Exit.OK
+    code, said = conformed(["today", "late"], "--accept", **CHANGED)
+    assert (code, "calls: 1 changed\n" in said) == (Exit.OK, True), said
     assert KNOWN.read_text("utf-8").count("[[accepted]]") == 1
 
     code, said = conformed(["today", "late"], "-j2", **CHANGED)
@@ -157,10 +158,26 @@ def test_changes_against_another_release_do_not_apply_and_known_failures_keep_th
     code, said = conformed(newer, "--no-search", "--write-known", str(KNOWN), **CHANGED)
 
     assert (code, "accepted against v0.28.3 at L3 do not apply" in said) == (Exit.BROKEN, True)
+    assert "--accept" in said.splitlines()[-1], "also without a search"
     assert re.findall(r"^\[\[(\w+)", KNOWN.read_text("utf-8"), re.MULTILINE) == [
         "known",
         "accepted",
     ]
+
+
+def test_a_further_fix_needs_the_changes_accepted_again_which_keeps_their_reasons():
+    KNOWN.write_text(
+        '[[accepted]]\nagainst = "v0.30.0 at L3"\nreason = "why"\nsymptoms = []\nscenarios = {}\n'
+    )
+    adapter = AdapterSpec(protocol="today", fixed=read_fixes(["stale-head:own"], Path()))
+
+    plain, accepting = (
+        ConformSettings(adapter=adapter, rerun=None, accept=accept).acceptance("L3")[0]
+        for accept in (False, True)
+    )
+
+    assert (plain.against, plain.entries) == ("v0.30.0+stale-head at L3", ())
+    assert [entry.reason for entry in accepting.entries] == ["why"]
 
 
 def test_a_known_failure_does_not_excuse_its_harm(conformed):

@@ -12,8 +12,22 @@ import pytest
 from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.commands.conform import changes as command
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.checking.changes import Change
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.playing.accepted import (
+    Acceptance,
+    Sighting,
+    accepted_toml,
+    read_accepted,
+)
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
+from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
+from malachi_model.checker.conform.frontend.results.rerun import Rerun
+from malachi_model.checker.conform.frontend.results.summary import Summary
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.source import changes
 from malachi_model.checker.conform.source.fingerprints import commands_in, functions_in
+from malachi_model.checker.conform.stages.judge import judge
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES
 from malachi_model.spec.clauses import clauses
@@ -142,12 +156,51 @@ def test_a_call_is_explained_by_its_own_commits_or_else_by_those_of_shared_code(
     checkout.commit("own")
     checkout.edit("broker.ex", "Enum.map", "Enum.each")
 
-    def subjects(call, folder=checkout.folder):
-        return [it.subject for it in changes.commits_behind(folder, checkout.release, call)]
+    found = changes.checkout_in(checkout.folder, checkout.release)
+
+    def subjects(call):
+        return [
+            it.subject for it in changes.touching(found.commits, found.changed_behind(call, ""))
+        ]
 
     assert subjects("due_rolls") == ["edits that are not committed", "own"]
     assert subjects("forget_fence") == ["shared"]
-    assert subjects("due_rolls", checkout.folder / "lib") == []
+    assert changes.checkout_in(checkout.folder / "lib", checkout.release) is None
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "fails"),
+    [
+        ("@tries 4", "@tries 5", True),
+        ("@tries 4", "@tries 4 # enough", False),
+        ("Enum.map", "Enum.each", False),
+    ],
+    ids=["the same function", "a comment", "another function"],
+)
+def test_a_second_edit_of_an_accepted_function_fails_although_no_call_shows_it(
+    checkout, tmp_path, before, after, fails
+):
+    def acceptance(*entries):
+        return Acceptance(
+            "", entries, checkout=changes.checkout_in(checkout.folder, checkout.release)
+        )
+
+    scenario = replace(shipped_scenario("core-a-topic-needs-a-name"), may_be_tamed=True)
+    change = Change(CallMismatch("fail/reply", 0, "a", "due_rolls", ""), "5be1d3a0")
+    checkout.edit("broker.ex", "@tries 3", "@tries 4")
+    (found,) = acceptance().found_in([Sighting(scenario, change)])
+    (path := tmp_path / "known.toml").write_text(accepted_toml(found))
+    checkout.edit("broker.ex", before, after)
+
+    checked = CheckedResult(ScenarioResult(scenario, "pass", "L3", 1, changes=(change,)))
+    conclusion = judge(
+        Summary("mine", "L3", Rerun(), (checked,), acceptance=acceptance(*read_accepted(path)))
+    )
+
+    assert (conclusion.verdict, "--accept" in conclusion.next_step) == (
+        "FAIL" if fails else "PASS",
+        fails,
+    )
 
 
 @pytest.mark.parametrize(

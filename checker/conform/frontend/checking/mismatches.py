@@ -26,8 +26,6 @@ from malachi_model.checker.support.differences import (
     ABSENT,
     PathChange,
     differences,
-    format_scalar,
-    shown,
 )
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clauses, sentence_of
@@ -64,11 +62,34 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
 """For each call, the fields of its reply in order, each with the rule that governs it."""
 
 
-class CauseKey(NamedTuple):
-    """Identifies a failure cause, both to group failures and in the list of known ones.
+KINDS_IN_REPORTS = {
+    "higher": "a higher number",
+    "lower": "a lower number",
+    "absent": "nothing",
+    "crash": "a crash",
+}
+KINDS_IN_FILES = {
+    "higher": "a higher number",
+    "lower": "a lower number",
+    "absent": "nothing",
+    "crash": "a crash",
+}
+"""A stored format: users' known failures have these words. Those of reports are free to change."""
 
-    `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
-    """
+
+class Symptom(NamedTuple):
+    """How a call differs, without the ids and numbers of its run. Accepted changes store these."""
+
+    outcome: str
+    call: str
+    field: str
+    expected: str
+    got: str
+    """Both are a `kind_of` a value."""
+
+
+class CauseKey(NamedTuple):
+    """Identifies a failure cause, in the form in which the list of known failures stores it."""
 
     rule_id: str
     signature: str
@@ -108,7 +129,9 @@ class CallMismatch:
     @property
     def key(self) -> CauseKey:
         """The key by which this mismatch is grouped, and written to the list of known failures."""
-        return CauseKey(self.rule_id, self.signature, self.difference)
+        expected, got = (KINDS_IN_FILES.get(kind, kind) for kind in self.kinds)
+        rule = f"expected {expected}, got {'another ' * (got == expected)}{got}"
+        return CauseKey(self.rule_id, self.signature, rule if self.allowed else self.outcome)
 
     @property
     def signature(self) -> str:
@@ -118,9 +141,9 @@ class CallMismatch:
         )
 
     @property
-    def symptom(self) -> str:
-        """The signature, and how the values differ. Accepted changes match this exact text."""
-        return f"{self.signature}: {self.difference}"
+    def symptom(self) -> Symptom:
+        """The parts of the signature, and how the values differ."""
+        return Symptom(self.outcome, self.op, first_diff_path(self.places), *self.kinds)
 
     @property
     def compared(self) -> tuple[object, object]:
@@ -131,21 +154,10 @@ class CallMismatch:
 
     @property
     def kinds(self) -> tuple[str, str]:
-        """A word or two for each of those values."""
+        """The kind of each of those values."""
         allowed, observed = self.compared
-        got = "a crash" if self.outcome == "fail/crash" else describe_kind(observed, allowed)
-        return describe_kind(allowed, observed), got
-
-    @property
-    def difference(self) -> str:
-        """How they differ, such as `expected no_replicas, got a crash`.
-
-        Users' known failures and accepted changes match this text, so other words change verdicts.
-        """
-        expected, got = self.kinds
-        if got == expected:
-            got = f"another {got}"
-        return f"expected {expected}, got {got}" if self.allowed else self.outcome
+        got = "crash" if self.outcome == "fail/crash" else kind_of(observed, allowed)
+        return kind_of(allowed, observed), got
 
     def lines(self, *, has_step: bool = True) -> Iterator[str]:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
@@ -177,7 +189,9 @@ class CallMismatch:
 
 
 def traits_of(mismatch: CallMismatch) -> set[object]:
-    """Return the traits of a difference. Those that share one have the same cause."""
+    """Return the traits of a mismatch. Those that share one have the same cause."""
+    if mismatch.outcome not in DIFFERENCES:  # A wrong result must not hide a crash or a timeout.
+        return {(mismatch.op, mismatch.outcome)}
     traits: set[object] = {mismatch.op, (mismatch.op, mismatch.rule_id)}
     # Calls that share code, such as `record_fence` and `record_seal`, break a rule in one field.
     if path := first_diff_path(mismatch.places):
@@ -194,20 +208,15 @@ def common_causes(traits: Sequence[AbstractSet[object]]) -> list[frozenset[objec
     return [cause_of[next(iter(own))] for own in traits]
 
 
-def describe_kind(value: object, other: object) -> str:
-    """Describe a value briefly: an error by name, a constant as itself, others by their type.
-
-    A number is described relative to `other`.
-    """
+def kind_of(value: object, other: object) -> str:
+    """Return an error's name, a constant, a number's relation to `other`, or else the type."""
     if isinstance(value, Refusal):
         return value.name
     if isinstance(value, Enum | bool):
-        return format_value(value)
+        return str(value.value if isinstance(value, Enum) else value)
     if isinstance(value, int) and isinstance(other, int):
-        return "a higher number" if value > other else "a lower number"
-    if value is None or value is ABSENT:
-        return format_value(value)
-    return type(value).__name__
+        return "higher" if value > other else "lower"
+    return "none" if value is None else "absent" if value is ABSENT else type(value).__name__
 
 
 def difference_in_words(difference: PathChange) -> str:
@@ -223,11 +232,6 @@ def format_truncated(value: object, width: int = WIDTH) -> str:
     """Format a value on one line, truncated if it is long."""
     text = phrases.format_compactly(value) or phrases.in_words(value)
     return text if len(text) <= width else text[: width - 3] + "..."
-
-
-def format_value(value: object) -> str:
-    """Format a value for readers, with enums as their values, such as `sealed`."""
-    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else format_scalar(one))
 
 
 def first_diff_path(places: tuple[PathChange, ...]) -> str:
@@ -258,7 +262,7 @@ def summarise(mismatch: CallMismatch) -> str:
     # After an error such as a timeout, there are no two values to compare.
     if not mismatch.allowed:
         return f"{call}: {mismatch.outcome}, {mismatch.text}"
-    expected, got = mismatch.kinds
+    expected, got = (KINDS_IN_REPORTS.get(kind, kind) for kind in mismatch.kinds)
     if expected == got:  # such as two strings, where only the values say something
         expected, got = (format_truncated(value, SHORT) for value in mismatch.compared)
     if mismatch.outcome == "fail/effect" and path == "effect":

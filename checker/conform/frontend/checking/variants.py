@@ -130,6 +130,16 @@ class DeclaredProtocol:
     """The declared fixes that are no repairs."""
     has_any_trial_fix: bool = False
     """Whether each call may follow an experimental fix, which a log has no way to declare."""
+    of_machine: tuple[str, ...] = ()
+    """The repairs of the machine that is searched around the frontend, visible here or not."""
+
+    @property
+    def name(self) -> str:
+        """All that decides which calls are right, such as `v0.28.3+keep-topics+stale-head`."""
+        changes = {*self.repairs, *(fix.bug for fix in self.fixes)}
+        changes.update(self.today.fixed_bugs if self.today else ())
+        base = self.today.release.version if self.today else "documented"
+        return "+".join((base, *sorted(changes)))
 
     def __bool__(self) -> bool:
         """Return whether the protocol differs from the documented one."""

@@ -50,7 +50,7 @@ class RunEvents:
             case {"conclusion": {"protocol": str(title)}, "release": _}:
                 return title
             case {"conclusion": {"protocol": str(title)}}:  # from before there were releases
-                return title.replace(protocol_title("present-day"), release_title(OLDEST))
+                return title.replace(protocol_title("present-day"), release_title(OLDEST).text)
             case _:
                 return protocol_title("Malachi's")
 

@@ -4,27 +4,34 @@ An entry has the fingerprint of each call in which a built-in scenario shows the
 scenarios must then differ from the reference in exactly these calls. Any other scenario, such as a
 random one, may differ with one of the entry's symptoms.
 
+Our scenarios were written for a release, and may miss what a second change does to new code. So in
+a checkout of Malachi, an entry also has a hash of each changed function behind its calls.
+
     [[accepted]]
     against = "v0.28.3 at L3"
     reason = "a short replica set is refused"
-    symptoms = ["fail/effect produce effect: expected CommandEffect, got failed"]
+    symptoms = [{outcome = "fail/effect", call = "produce", field = "effect", ...}]
 
     [accepted.scenarios]
     policy-members-change = "5be1d3a0"
+
+    [accepted.functions]
+    "Broker.open_segment" = "0c9456e9"
 """
 
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.changes import Accepts, Change
 from malachi_model.checker.conform.frontend.checking.phrases import describe_step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import PREFIX
+from malachi_model.checker.conform.source.changes import Checkout
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.toml_text import toml_lines, toml_value
@@ -45,9 +52,10 @@ class AcceptedChange:
     against: str
     """The rules and the level with which the frontend was compared."""
     reason: str
-    symptoms: frozenset[str]
+    symptoms: frozenset[mismatches.Symptom]
     scenarios: Mapping[str, Sequence[str]]
     """The fingerprints in each built-in scenario."""
+    functions: Mapping[str, str]
 
 
 class Sighting(NamedTuple):
@@ -64,7 +72,13 @@ class FoundChange:
     entry: AcceptedChange
     sightings: Sequence[Sighting]
     """The shortest scenarios come first."""
-    is_new: bool
+    earlier: AcceptedChange | None
+    """The entry as the file has it."""
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the file has no entry for it."""
+        return self.earlier is None
 
     @property
     def mismatch(self) -> mismatches.CallMismatch:
@@ -102,6 +116,7 @@ class Acceptance:
     """Whether the run is to accept new changes."""
     known: frozenset[str] = frozenset()
     """The signatures of the known failures, which stay failures."""
+    checkout: Checkout | None = None
 
     def in_scenario(self, scenario: Scenario) -> Accepts | None:
         """Return the test for the changes in a scenario; None if it may have none."""
@@ -128,9 +143,16 @@ class Acceptance:
         new = by_entry.pop(None, [])
         old = sorted((at, some) for at, some in by_entry.items() if at is not None)
         return [
-            *(self._found(self.entries[at].reason, some, is_new=False) for at, some in old),
-            *(self._found(UNSAID, some, is_new=True) for some in _by_cause(new)),
+            *(self._found(some, self.entries[at]) for at, some in old),
+            *(self._found(some, None) for some in _by_cause(new)),
         ]
+
+    def edited_again(self, found: FoundChange) -> list[str]:
+        """Return the functions of an entry that the checkout has changed since it was accepted."""
+        if self.takes_all or not (self.checkout and found.earlier):
+            return []
+        hash_of = self.checkout.source.hash_of
+        return [name for name, known in found.earlier.functions.items() if hash_of(name) != known]
 
     def _entry_for(self, sighting: Sighting) -> int | None:
         scenario, change = sighting
@@ -142,16 +164,18 @@ class Acceptance:
                 return at
         return None
 
-    def _found(self, reason: str, sightings: list[Sighting], *, is_new: bool) -> FoundChange:
+    def _found(self, sightings: list[Sighting], earlier: AcceptedChange | None) -> FoundChange:
         symptoms = frozenset(it.change.mismatch.symptom for it in sightings)
         pinned = (it for it in sightings if is_pinned(it.scenario))
         scenarios = grouped((it.scenario.id, it.change.fingerprint) for it in pinned)
         ordered = sorted(
             sightings, key=lambda it: (it.scenario.id.startswith("walk-"), it.change.mismatch.step)
         )
-        return FoundChange(
-            AcceptedChange(self.against, reason, symptoms, scenarios), ordered, is_new
-        )
+        calls = {(it.change.mismatch.op, it.change.mismatch.rule_id) for it in sightings}
+        functions = self.checkout.hashes_behind(calls) if self.checkout else {}
+        reason = earlier.reason if earlier else UNSAID
+        entry = AcceptedChange(self.against, reason, symptoms, scenarios, functions)
+        return FoundChange(entry, ordered, earlier)
 
 
 NOTHING_ACCEPTED = Acceptance()
@@ -195,21 +219,16 @@ def read_accepted(path: Path) -> tuple[AcceptedChange, ...]:
     return tuple(_entry(f"{path}: accepted change {at}", it) for at, it in enumerate(tables, 1))
 
 
-def _entry(where: str, table: object) -> AcceptedChange:
-    match table:
-        case {
-            "against": str(against),
-            "reason": str(reason),
-            "symptoms": list(symptoms),
-            "scenarios": dict(scenarios),
-            **others,
-        } if not others and all(isinstance(it, str) for it in (*symptoms, *scenarios.values())):
-            pins = {name: words.split() for name, words in scenarios.items()}
-            return AcceptedChange(against, reason, frozenset(symptoms), pins)
-    raise CommandError(
-        f"{where} needs exactly the strings against and reason, the list symptoms and the table"
-        " scenarios: delete it, and run `conform run --accept` again"
-    )
+def _entry(where: str, table: Any) -> AcceptedChange:  # noqa: ANN401 - whatever the file has
+    try:
+        entry = AcceptedChange(**{"functions": {}, **table})
+        symptoms = frozenset(mismatches.Symptom(**it) for it in table["symptoms"])
+        pins = {name: words.split() for name, words in table["scenarios"].items()}
+        if all(type(it) is str for it in (entry.against, entry.reason, *entry.functions.values())):
+            return replace(entry, symptoms=symptoms, scenarios=pins)
+    except TypeError, AttributeError:
+        pass
+    raise CommandError(f"{where} is not as --accept writes it: delete it, and run that again")
 
 
 def accepted_toml(found: FoundChange) -> str:
@@ -217,10 +236,11 @@ def accepted_toml(found: FoundChange) -> str:
     entry = found.entry
     comments = (f"# {printable(line)}" for line in (found.title, *found.example_lines()))
     fields = toml_lines({"against": entry.against, "reason": entry.reason}).splitlines()
-    symptoms = (f"  {toml_value(symptom)}," for symptom in sorted(entry.symptoms))
+    symptoms = (f"  {toml_value(symptom._asdict())}," for symptom in sorted(entry.symptoms))
     pins = toml_lines({name: " ".join(it) for name, it in sorted(entry.scenarios.items())})
     lines = [*comments, "[[accepted]]", *fields, "symptoms = [", *symptoms, "]"]
-    return "\n".join(["", *lines, "", "[accepted.scenarios]", pins])
+    hashes = ["[accepted.functions]", toml_lines(entry.functions)] if entry.functions else []
+    return "\n".join(["", *lines, "", "[accepted.scenarios]", pins, *hashes])
 
 
 HEADER = re.compile(r"^\n*(?:#.*\n)*[ \t]*\[\[ *(known|accepted) *\]\]", re.MULTILINE)

@@ -43,6 +43,7 @@ from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES, Release, release_for
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 
 PORT = re.compile("[0-9]{1,5}")
@@ -128,12 +129,15 @@ class AdapterSpec:
 
     @property
     def declared(self) -> DeclaredProtocol:
-        """The protocol of the scenarios, from which `Bench.play` removes the adapter's `unseen`.
+        """The protocol of the scenarios and the search. `Bench.play` removes the `unseen` repairs.
 
         While `needs_version` holds, it assumes the newest release. `after` settles that.
         """
-        repairs = VISIBLE.intersection(self.repairs + self.fixed.repairs)
-        return DeclaredProtocol(self.today, repairs, local_fixes_of(self.fixed))
+        repairs = tuple(name for name in REPAIRS if name in self.repairs + self.fixed.repairs)
+        # In a release, the search puts each fix around the frontend only if `outside` says so.
+        of_machine = self.repairs if self.today else repairs
+        visible, fixes = VISIBLE.intersection(repairs), local_fixes_of(self.fixed)
+        return DeclaredProtocol(self.today, visible, fixes, of_machine=of_machine)
 
     @property
     def shown_repairs(self) -> frozenset[str]:

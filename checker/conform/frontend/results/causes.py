@@ -183,10 +183,7 @@ def _traits(scenario: FailingScenario, defects: Mistakes) -> set[object]:
         return {scenario.weighed.known and scenario.weighed.known.key}
     if defect := defects.get(scenario.failure.mismatch.key):
         return {defect}
-    first = scenario.failure.mismatch.first
-    if first.outcome not in DIFFERENCES:  # A wrong result must not hide a crash or a timeout.
-        return {(first.op, first.outcome)}
-    return mismatches.traits_of(first)
+    return mismatches.traits_of(scenario.failure.mismatch.first)
 
 
 def _as_group(failing: list[FailingScenario], defects: Mistakes) -> FailureGroup:

@@ -13,14 +13,16 @@ covers one scenario, and is keyed by that scenario's id.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     CauseKey,
+    common_causes,
     summarise,
+    traits_of,
 )
 from malachi_model.checker.conform.frontend.playing.accepted import UNSAID
 from malachi_model.checker.conform.frontend.playing.suite_run import (
@@ -66,8 +68,6 @@ class KnownFailure:
     """
     scenarios: frozenset[str] | None = None
     """The non-random scenarios in which this failure is expected; None tolerates it in all."""
-    closed: str = field(default="", compare=False)
-    """If the tested release has closed this failure's bug, a sentence that says so."""
 
     def is_tolerated_in(self, scenario: str) -> bool:
         """Return whether this failure is tolerated in a scenario; in a random one it always is."""
@@ -75,8 +75,6 @@ class KnownFailure:
 
     def must_occur_in(self, scenario: Scenario) -> bool:
         """Return whether this known failure must occur in a scenario."""
-        if self.closed:
-            return False
         if self.scenarios is None:
             # A tamed scenario runs without its unrealistic inputs, which the failure may need.
             return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
@@ -186,13 +184,6 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
         )
 
 
-def closed_bug_notes(entries: Iterable[KnownFailure]) -> Iterator[str]:
-    """Yield a note for each known failure whose bug Malachi has closed."""
-    for entry in entries:
-        if entry.closed:
-            yield f"You can take {entry.id} off the known failures: {entry.closed}."
-
-
 def matching_entry(
     mismatch: CallMismatch, scenario: str, known: KnownFailures
 ) -> KnownFailure | None:
@@ -234,7 +225,7 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
 def _compare_with_entry(result: ScenarioResult, entry: KnownFailure, today: date) -> CheckedResult:
     seen = "" if result.mismatch is None else result.mismatch.signature
     if result.outcome == "pass":
-        if result.scenario.is_tamed or result.skipped or entry.closed:
+        if result.scenario.is_tamed or result.skipped:
             return CheckedResult(result)
         return CheckedResult(result, entry, PASSES)
     if today > entry.until:
@@ -285,10 +276,14 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
 DAYS = 90
 """The number of days for which a newly written known failure is tolerated."""
+NO_MISTAKES: Mapping[CauseKey, object] = {}
 
 
 def known_failures_toml(
-    results: Sequence[CheckedResult], before: Iterable[KnownFailure], today: date
+    results: Sequence[CheckedResult],
+    before: Iterable[KnownFailure],
+    today: date,
+    mistakes: Mapping[CauseKey, object] = NO_MISTAKES,
 ) -> str:
     """Return the TOML text of a list of known failures that tolerates this run's failures.
 
@@ -297,14 +292,21 @@ def known_failures_toml(
     """
     earlier = index_entries(before)
     played = {each.result.scenario.id for each in results}
-    by_cause = grouped(
+    by_key = grouped(
         (failure.mismatch.key, (each.result.scenario.id, failure))
         for each in results
         for failure in each.result.failures
     )
     not_seen_again = dict(earlier)
-    lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
-    for (rule_id, signature, rule), shown in by_cause.items():
+    traits = [
+        {mistakes[key]}
+        if key in mistakes
+        else {it for _, one in shown for it in traits_of(one.mismatch.first)}
+        for key, shown in by_key.items()
+    ]
+    tables: dict[object, str] = {}
+    for (key, shown), cause in zip(by_key.items(), common_causes(traits), strict=True):
+        rule_id, signature, rule = key
         name, failure = min(shown, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
         names = {scenario for scenario, _ in shown}
         comment = f"{summarise(failure.mismatch)} ({counted(len(names), 'scenario')})"
@@ -317,9 +319,14 @@ def known_failures_toml(
                 names |= kept.scenarios or {kept.id}
         listed = frozenset(each for each in names if not each.startswith(WALK))
         entry = replace(entry, clause=rule_id, rule=rule, scenarios=listed)
-        lines.append(f"\n# {printable(comment)}\n{entry_toml(entry)}")
+        # What the report calls one cause gets one table, unless the user has told its parts apart.
+        shared = cause, entry.reason, entry.issue, entry.until
+        text = f"\n# {printable(comment)}\n{entry_toml(entry, is_further=shared in tables)}"
+        tables[shared] = tables.get(shared, "") + text
     still_listed = (without_played_scenarios(each, played) for each in not_seen_again.values())
-    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in still_listed if each)])
+    kept_tables = (f"\n{entry_toml(each)}" for each in still_listed if each)
+    opening = "# malachi-model conform run --known FILE expects these failures, and no others.\n"
+    return "".join([opening, *tables.values(), *kept_tables])
 
 
 def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
@@ -332,12 +339,11 @@ def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> K
     return replace(entry, id=min(names) if entry.id in played else entry.id, scenarios=names)
 
 
-def entry_toml(entry: KnownFailure) -> str:
-    """Format an entry as TOML."""
-    fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
+def entry_toml(entry: KnownFailure, *, is_further: bool = False) -> str:
+    """Format an entry as TOML, or as a further part of the entry before it."""
+    fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *(() if is_further else FIELDS[2:]))
     lines = [f"{name} = {toml_value(getattr(entry, name))}" for name in fields]
-    lines.append(f"until = {entry.until}")
     if entry.scenarios is not None:
         listed = (f"  {toml_value(each)}," for each in sorted(entry.scenarios))
         lines += [f"{SCENARIOS} = [", *listed, "]"]
-    return "\n".join(["[[known]]", *lines, ""])
+    return "\n".join([f"[[known.{ALSO}]]" if is_further else "[[known]]", *lines, ""])

@@ -15,10 +15,12 @@ from malachi_model.checker.conform.frontend.playing.accepted import (
     FoundChange,
     Sighting,
 )
+from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.results import known_failures
 from malachi_model.checker.conform.frontend.results.causes import (
     UNDETERMINED,
     FailureGroup,
+    Mistakes,
     SharedDefect,
     group_by_cause,
     is_failure,
@@ -32,7 +34,7 @@ from malachi_model.checker.conform.frontend.results.hashes import causes_of_hash
 from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
-from malachi_model.checker.conform.source.changes import commits_behind
+from malachi_model.checker.conform.source.changes import touching
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
@@ -149,14 +151,13 @@ class Summary:
     """With `--accept`, the file that gets the changes if the run passes."""
     version: str = ""
     """The version that the adapter has given for its checkout."""
-    checkout: Path | None = None
-    """The folder in which the adapter has run, which may be a checkout of Malachi."""
 
     def commit_lines(self, mismatch: CallMismatch | None) -> list[str]:
         """Return the newest commits since the release that have changed a call which differs."""
-        if not (mismatch and mismatch.op and self.checkout and self.release):
+        checkout = self.acceptance.checkout
+        if not (mismatch and mismatch.op and checkout):
             return []
-        commits = commits_behind(self.checkout, self.release, mismatch.op, mismatch.rule_id)
+        commits = touching(checkout.commits, checkout.changed_behind(mismatch.op, mismatch.rule_id))
         lines = [f"may come from: {commit}" for commit in commits[:COMMITS]]
         more = len(commits) - COMMITS
         return lines + [f"or from {more} earlier (`conform changes` lists them)"] * (more > 0)
@@ -168,6 +169,11 @@ class Summary:
         return self.acceptance.found_in(
             Sighting(result.scenario, change) for result in results for change in result.changes
         )
+
+    @cached_property
+    def edited_again(self) -> list[str]:
+        """The functions of those changes that the checkout has changed once more."""
+        return sorted({name for it in self.changes for name in self.acceptance.edited_again(it)})
 
     @property
     def guesses(self) -> bool:
@@ -189,11 +195,15 @@ class Summary:
         """Those of `exports` that no scenario has run."""
         return sorted(self.exports.difference(*(each.result.ran for each in self.weighed)))
 
+    @property
+    def mistakes(self) -> Mistakes:
+        """The failures that a wrong hash explains."""
+        return causes_of_hashes(self.hashes, [each.result for each in self.weighed])
+
     @cached_property
     def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
-        results = [each.result for each in self.weighed]
-        groups = group_by_cause(self.weighed, causes_of_hashes(self.hashes, results))
+        groups = group_by_cause(self.weighed, self.mistakes)
         # A wrong hash can cause any other failure, so it has to be fixed first.
         return tuple(sorted(groups, key=lambda group: group.mistake not in self.hashes))
 
@@ -300,9 +310,18 @@ def causes_line(summary: Summary) -> str:
     return f"{text}, with the same cause" if failures > 1 else text
 
 
+COUNTED = ("pass", CHANGED, *OUTCOMES[1:])
+
+
+def _outcome_in_reports(result: ScenarioResult) -> str:
+    """A scenario in which accepted calls differ is no failure, but not as the reference either."""
+    return CHANGED if result.outcome == "pass" and result.changes else result.outcome
+
+
 def counts_line(summary: Summary) -> str:
     """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
-    text = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
+    counts = Counter(_outcome_in_reports(each.result) for each in summary.weighed)
+    text = ", ".join(f"{counts[it]:,} {it}" for it in COUNTED if counts[it])
     known = f", {summary.known_count:,} known" if summary.known_count else ""
     scenarios, calls = (
         counted(len(summary.weighed), "scenario"),
@@ -322,8 +341,8 @@ def profile_lines(summary: Summary) -> Iterator[str]:
     results = [each.result for each in summary.weighed]
     reached = profile_levels((result.level, result.profiles) for result in results)
     for profile in PROFILES:
-        if found := Counter(result.outcome for result in results if profile in result.profiles):
-            others = [f", {found[one]:,} {one}" for one in OUTCOMES if one != "pass" and found[one]]
+        if found := Counter(_outcome_in_reports(it) for it in results if profile in it.profiles):
+            others = [f", {found[one]:,} {one}" for one in COUNTED[1:] if found[one]]
             level = f"; reaches {LEVELS[reached[profile]]}" if reached[profile] >= 0 else ""
             passing = f"{found['pass']:,} of {found.total():,} pass"
             yield f"profile {profile}: {passing}{''.join(others)}{level}"

@@ -2,15 +2,15 @@
 
 from collections.abc import Collection
 
-from malachi_model.checker.support.verdicts import protocol_title
+from malachi_model.checker.support.verdicts import Title, protocol_title
 from malachi_model.reference.releases import NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
 
 
-def release_title(release: Release) -> str:
+def release_title(release: Release) -> Title:
     """Return a title such as `today's protocol, Malachi v0.30.0`, or `Malachi v0.28.3`."""
-    name = f"Malachi {release.version}"
-    return f"{protocol_title("today's")}, {name}" if release == NEWEST else name
+    todays, name = protocol_title("today's"), f"Malachi {release.version}"
+    return Title(f"{todays}, {name}" if release == NEWEST else name, todays, release.version)
 
 
 def protocol_with(repairs: Collection[str]) -> str:

@@ -20,8 +20,10 @@ from malachi_model.checker.support.verdicts import (
     Failed,
     Item,
     Passed,
+    Title,
     Untested,
     conclude,
+    joined_title,
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted, listed
@@ -340,13 +342,14 @@ class LogReport:
         return Checklist(self._protocol, claim, items, limits)
 
     @property
-    def _protocol(self) -> str:
+    def _protocol(self) -> str | Title:
         """The title of the rules by which the log is judged."""
         repairs = self.claimed_repairs | self.repairs
         if not self.releases:
             return protocol_title(protocol_adjective(repairs))
-        titles = " and ".join(release_title(each) for each in RELEASES if each in self.releases)
-        return f"{titles} with {counted(len(repairs), 'repair')}" if repairs else titles
+        titles = (release_title(each) for each in RELEASES if each in self.releases)
+        repaired = f" with {counted(len(repairs), 'repair')}" if repairs else ""
+        return joined_title(lambda names: " and ".join(names) + repaired, *titles)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
         """Return the exit code that this log has by itself."""

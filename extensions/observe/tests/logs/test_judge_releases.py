@@ -36,7 +36,7 @@ def test_the_trace_of_a_real_node_passes_and_the_verdict_names_its_release(trace
     report = judged(trace)
 
     assert report.exit(REQUIRED) == Exit.OK, "\n".join(report.report_lines())
-    assert "v0.30.0" in report.checklist(REQUIRED).protocol
+    assert report.checklist(REQUIRED).protocol.release == "v0.30.0"
     validator("events").validate(trace[0])
 
 
