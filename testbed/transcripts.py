@@ -22,7 +22,7 @@ from malachi_model.checker.conform.frontend.playing.configuration import Adapter
 from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
+from malachi_model.checker.conform.frontend.scenarios.targeted import todays_scenarios
 from malachi_model.checker.conform.transport.channel import (
     AnswerFun,
     ChannelError,

@@ -29,7 +29,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import selected_walk_names
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
+from malachi_model.checker.conform.frontend.scenarios.targeted import todays_scenarios
 from malachi_model.checker.conform.frontend.skeletons import (
     ALIASES,
     CONFIG,

@@ -20,8 +20,6 @@ from malachi_model.checker.conform.frontend.playing.configuration import Adapter
 from malachi_model.checker.conform.frontend.results.known_failures import KnownFailure, read_known
 from malachi_model.checker.conform.frontend.results.rerun import Rerun
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
-from malachi_model.checker.conform.frontend.scenarios.probes import probes
-from malachi_model.checker.conform.frontend.scenarios.release_scenarios import replays_for
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
     read_scenarios,
@@ -33,8 +31,9 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     selected_walk,
     selected_walk_names,
 )
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
+from malachi_model.checker.conform.frontend.scenarios.targeted import (
     SHOWN_BY,
+    probes,
     todays_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
@@ -131,8 +130,7 @@ class ConformSettings:
             repair_probes = (probe for probe in probes() if probe.repair in shown)
             stored = selected_walk_names() if self.walks else ()
             selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
-            today = self.adapter.today
-            todays = (*todays_scenarios().values(), *replays_for(today.release)) if today else ()
+            todays = todays_scenarios(self.release).values() if self.release else ()
             scenarios = [*repair_probes, *todays, *map(shipped_scenario, wanted), *drawn, *selected]
         names = {scenario.id for scenario in scenarios}
         # `--only` may name a random scenario whose seed is not among those of this run.
@@ -214,8 +212,7 @@ def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenari
     names = {
         *(one.id for one in scenarios),
         *shipped_names(),
-        *todays_scenarios(),
-        *(one.id for one in replays_for(NEWEST)),
+        *todays_scenarios(NEWEST),
         *(probe.id for probe in probes()),
     }
     for one in known:

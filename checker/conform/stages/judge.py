@@ -11,7 +11,7 @@ from dataclasses import replace
 from malachi_model.checker.conform.frontend.checking.variants import VISIBLE
 from malachi_model.checker.conform.frontend.formats.terminal import CHECKED, missing_calls_phrase
 from malachi_model.checker.conform.frontend.results.summary import CHANGED, HARM, Summary
-from malachi_model.checker.conform.frontend.scenarios.probes import probes
+from malachi_model.checker.conform.frontend.scenarios.targeted import probes
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with, release_title
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (

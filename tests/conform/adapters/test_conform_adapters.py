@@ -21,8 +21,8 @@ from malachi_model.checker.commands.conform.small_commands import write_new_file
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.playing.bench import Bench, needs_missing_hash
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
-from malachi_model.checker.conform.frontend.scenarios.probes import OPEN
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
 from malachi_model.checker.conform.frontend.scenarios.walks import walks
 from malachi_model.checker.conform.frontend.skeletons import SKELETONS
 from malachi_model.checker.conform.transport.messages import Limits, Message
@@ -125,6 +125,7 @@ REFUSING = {
     ),
 }
 """How a skeleton opens a broker, and how it refuses to."""
+(OPEN,) = steps_of(["open"])
 OPTIONS = OPERATIONS["open"].encode({**OPEN.args, "view": vnodes.single()})
 REFUSED = {"tag": "error", "value": {"tag": "invalid_argument", "value": {"#tup": []}}}
 

@@ -15,7 +15,7 @@ from malachi_model.checker.calls.environment import ANSWERS, CommandAnswer
 from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
-from malachi_model.checker.conform.frontend.scenarios.probes import OPEN, RECORDS, ROOT
+from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
 from malachi_model.checker.conform.frontend.skeletons import SKELETONS
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
@@ -34,6 +34,8 @@ from tests.support.adapters.conformance import PATIENT, created, judged, opened
 
 pytestmark = pytest.mark.slow
 
+OPEN, PRODUCE, READ = steps_of(["open", "produce", "read"])
+RECORDS, ROOT = PRODUCE.args["records"], READ.args["range"]
 VIEW, _ = vnodes.command(vnodes.single(), CreateTopic(ROOT.topic, 2), 0)
 SCHEMA = jsonschema_rs.Draft202012Validator(messages.protocol_schema())
 

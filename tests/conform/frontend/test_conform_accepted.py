@@ -9,7 +9,6 @@ import pytest
 from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.calls.operations import OPERATIONS, operation_with
 from malachi_model.checker.conform.frontend.checking.mismatches import DIFFERENCES
-from malachi_model.checker.conform.frontend.checking.steps import foreign_step
 from malachi_model.checker.conform.frontend.playing.accepted import (
     NOTHING_ACCEPTED,
     Acceptance,
@@ -21,16 +20,15 @@ from malachi_model.checker.conform.frontend.playing.accepted import (
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results.known_failures import compare_with_known
-from malachi_model.checker.conform.frontend.scenarios import probes as steps
-from malachi_model.checker.conform.frontend.scenarios.probes import call_step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.spec.commands import BeginMigration, CommitOffset
+from malachi_model.spec.commands import CommitOffset
 from malachi_model.spec.replies import Failed
 
 TAKING = Acceptance("documented at L3", takes_all=True)
@@ -38,11 +36,14 @@ TAKING = Acceptance("documented at L3", takes_all=True)
 
 def scenario_of(*some):
     return Scenario(
-        "mine", new_backend("raft"), (steps.CREATED, steps.OPEN, *some), may_be_tamed=True
+        "mine",
+        new_backend("raft"),
+        (*steps_of(["topic is created", "open", *some]),),
+        may_be_tamed=True,
     )
 
 
-SEALING = scenario_of(steps.PRODUCE, steps.RECORD_SEAL, steps.PLAN, steps.LISTED)
+SEALING = scenario_of("produce", "record_seal", "produce_plan", "metadata")
 
 
 def frontend(**wrappers):
@@ -232,11 +233,8 @@ def journaling(edit):
     return frontend(commit_offset=commit_offset)
 
 
-ONE, TWO, MOVING = (
-    steps.commit_step(1),
-    steps.commit_step(2),
-    foreign_step(BeginMigration(steps.TOPIC)),
-)
+ONE, MOVING = "commit 1", "topic begins to move"
+TWO = {"call": "commit_offset", "group": "g", "positions": [[["t", 0], [0, 2]]]}
 
 
 @pytest.mark.parametrize("level", ["L1", "L3"])
@@ -250,13 +248,13 @@ ONE, TWO, MOVING = (
         (lambda journal, commit: (*journal, replace(commit, group="h")), (ONE,), False),
         (
             lambda journal, commit: (*journal, commit),
-            (ONE, call_step("take_journal"), MOVING, ONE),
+            (ONE, "take_journal", MOVING, ONE),
             False,
         ),
     ],
     ids=["repeated", "only the last", "only the first", "none", "invented", "refused"],
 )
 def test_a_journal_passes_if_its_replay_restores_the_same(edit, commits, passes, level):
-    scenario = scenario_of(call_step("journal"), *commits, call_step("take_journal"))
+    scenario = scenario_of("journal", *commits, "take_journal")
 
     assert (played(journaling(edit), scenario, level=level).outcome == "pass") == passes

@@ -15,11 +15,11 @@ from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fi
 from malachi_model.checker.conform.frontend.checking.variants import VISIBLE
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,
     shipped_scenarios,
 )
+from malachi_model.checker.conform.frontend.scenarios.targeted import probes
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter

@@ -15,7 +15,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE, Today
 from malachi_model.checker.conform.frontend.checking.variants import LocalFix
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
+from malachi_model.checker.conform.frontend.scenarios.targeted import (
     SHOWN_BY,
     todays_scenarios,
 )

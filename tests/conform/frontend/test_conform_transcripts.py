@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
+from malachi_model.checker.conform.frontend.scenarios.targeted import todays_scenarios
 from malachi_model.checker.conform.transport.messages import read_welcome
 from malachi_model.reference.releases import RELEASES, release_for
 from testbed import transcripts

@@ -32,7 +32,7 @@ from malachi_model.checker.conform.frontend.playing.lacking_queries import witho
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import SHOWN_BY
+from malachi_model.checker.conform.frontend.scenarios.targeted import SHOWN_BY
 from malachi_model.checker.conform.transport.channel import ChannelError, Line
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError

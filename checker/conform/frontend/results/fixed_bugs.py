@@ -23,9 +23,8 @@ from malachi_model.checker.conform.frontend.playing.lacking_queries import (
     OPTIONAL_READS,
 )
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
-from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import SHOWN_BY
+from malachi_model.checker.conform.frontend.scenarios.targeted import SHOWN_BY, probes
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes

@@ -8,7 +8,6 @@ same calls with only one broker. A frontend is blamed if it fails the probe and 
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from malachi_model.checker.calls.environment import new_backend
 from malachi_model.checker.conform.frontend.checking.mismatches import FAILURES, CallMismatch
@@ -16,8 +15,8 @@ from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, St
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.results.causes import Mistakes, SharedDefect
-from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.support.values import grouped
 from malachi_model.spec import vocabulary
@@ -113,10 +112,11 @@ def _produce(topic: TopicName, key: bytes | None = None) -> BrokerCall:
 def _placement_probe(brokers: int) -> Scenario:
     """Open a segment in each topic, with a replica on every broker."""
     names = ("b1", "malachi@10.0.0.10", "zürich", "東京")[:brokers]
-    options = {**probes.OPEN.args, "brokers": names, "replication_factor": brokers}
     created = (foreign_step(CreateTopic(topic, 1)) for topic in TOPICS)
-    opened = replace(probes.OPEN, args=options)
-    steps: tuple[Step, ...] = (*created, opened, *map(_produce, TOPICS), probes.LISTED)
+    opened, listed = steps_of(
+        [{"call": "open", "brokers": [*names], "replication_factor": brokers}, "metadata"]
+    )
+    steps: tuple[Step, ...] = (*created, opened, *map(_produce, TOPICS), listed)
     return Scenario(PLACEMENT.name, new_backend("raft"), steps)
 
 
@@ -127,7 +127,7 @@ def _position_probe(ranges: int) -> Scenario:
         parents = (RangeId(topic, vocabulary.Sequence(number)) for number in range(ranges - 1))
         steps.append(foreign_step(CreateTopic(topic, bits)))
         steps += (foreign_step(SplitRange(parent)) for parent in parents)
-        steps += (probes.OPEN, *(_produce(topic, key) for key in KEYS))
+        steps += (*steps_of(["open"]), *(_produce(topic, key) for key in KEYS))
     return Scenario(POSITION.name, new_backend("raft"), tuple(steps))
 
 
@@ -136,7 +136,7 @@ def _ring_probe(vnodes: int) -> Scenario:
     ring = [(VnodeId(f"v{number}"), number * 10**9) for number in range(1, vnodes + 1)]
     created = (foreign_step(CreateTopic(topic, 1)) for topic in TOPICS)
     lookups = (BrokerCall("f1", "active_range_ids", {"topic": topic}) for topic in TOPICS)
-    return Scenario(RING.name, new_backend("raft", ring), (*created, probes.OPEN, *lookups))
+    return Scenario(RING.name, new_backend("raft", ring), (*created, *steps_of(["open"]), *lookups))
 
 
 PROBES: Mapping[SharedDefect, Callable[[int], Scenario]] = {

@@ -11,10 +11,10 @@ from malachi_model.checker.conform.frontend.checking.mismatches import DIFFERENC
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult
-from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenario
-from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
+from malachi_model.checker.conform.frontend.scenarios.targeted import (
     SHOWN_BY,
+    probes,
     todays_scenarios,
 )
 from malachi_model.checker.conform.transport.messages import Level
