@@ -1,1 +1,1 @@
-"""Sample adapters and skeletons for users to copy; they import nothing from this project."""
+"""The adapters and skeletons that users copy; they import nothing from this project."""

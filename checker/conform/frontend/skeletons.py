@@ -1,20 +1,16 @@
 """The files that `conform init` writes: an adapter with places to fill in, and a configuration."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from importlib.resources import files
 from pathlib import Path
-from types import MappingProxyType
 
 from malachi_model.reference.releases import NEWEST
 
-BROKER = "# ---- broker "
-"""The marker in the sample adapter between the protocol code and the frontend."""
 CONFIG = "malachi-conform.toml"
 ELIXIR = ("elixir", "--erl", "-noinput +sbwt none", "adapter.exs")
-"""Without the last flag, the VM spins while it waits for the harness."""
-"""The command that starts the Elixir adapter in a checkout compiled by its build tool."""
+"""Starts the adapter of a checkout. Without `+sbwt none`, the VM spins while it waits for us."""
 FIRST = f"""profiles = ["core"]
 level = "L1"
 walks = 0
@@ -42,11 +38,15 @@ class Skeleton:
     file: str
     program: tuple[str, ...]
     """The command that starts the adapter from its own folder."""
-    text: Callable[[], str]
+    template: str
     asked: str = FIRST
     """The settings that are written to the configuration file."""
     complete: tuple[str, ...] = ()
     """The files beside the adapter that have nothing to fill in."""
+
+    def text(self) -> str:
+        """Return the text of the file that the user fills in."""
+        return shipped_text(self.template)
 
     def texts(self) -> dict[str, str]:
         """Return the text of each source file, by its name."""
@@ -59,44 +59,24 @@ def shipped_text(name: str) -> str:
     return files("malachi_model.checker.conform.adapters").joinpath(name).read_text("utf-8")
 
 
-def python_skeleton() -> str:
-    """Return the Python skeleton: the sample's protocol code, and a frontend to fill in."""
-    protocol, _, _ = shipped_text("sample.py").partition(BROKER)
-    _, _, rest = protocol.partition('"""\n\n')
-    protocol = rest.replace("import zlib\n", "").rstrip()
-    title = '"""A broker behind protocol 1: fill in the marked places."""'
-    return f"{title}\n\n{protocol}\n\n\n{shipped_text('skeleton.py.txt')}"
-
-
-SKELETONS: Mapping[str, Skeleton] = MappingProxyType(
-    {
-        "python": Skeleton("adapter.py", ("python3", "adapter.py"), python_skeleton),
-        "javascript": Skeleton(
-            "adapter.js", ("node", "adapter.js"), lambda: shipped_text("skeleton.js")
-        ),
-        "go": Skeleton(
-            "adapter.go",
-            ("go", "run", *GO_WIRE, "adapter.go"),
-            lambda: shipped_text("skeleton.go.txt"),
-            "# Add your own files to `program`, or name a binary.\n" + FIRST + SLOW,
-            GO_WIRE,
-        ),
-        "elixir-port": Skeleton(
-            "adapter.exs",
-            ("elixir", "adapter.exs"),
-            lambda: shipped_text("skeleton.exs"),
-            FIRST + SLOW,
-        ),
-        "elixir": Skeleton(
-            "adapter.exs", ELIXIR, lambda: shipped_text("elixir/binding.exs"), FULL + SLOW
-        ),
-    }
-)
-ALIASES: Mapping[str, str] = MappingProxyType(
-    dict.fromkeys(("py", "python3"), "python")
-    | dict.fromkeys(("js", "node", "nodejs", "node.js"), "javascript")
-    | {"golang": "go"}
-)
+SKELETONS: Mapping[str, Skeleton] = {
+    "python": Skeleton("adapter.py", ("python3", "adapter.py"), "skeleton.py.txt"),
+    "javascript": Skeleton("adapter.js", ("node", "adapter.js"), "skeleton.js"),
+    "go": Skeleton(
+        "adapter.go",
+        ("go", "run", *GO_WIRE, "adapter.go"),
+        "skeleton.go.txt",
+        "# Add your own files to `program`, or name a binary.\n" + FIRST + SLOW,
+        GO_WIRE,
+    ),
+    "elixir-port": Skeleton("adapter.exs", ("elixir", "adapter.exs"), "skeleton.exs", FIRST + SLOW),
+    "elixir": Skeleton("adapter.exs", ELIXIR, "elixir/binding.exs", FULL + SLOW),
+}
+ALIASES: Mapping[str, str] = {
+    **dict.fromkeys(("py", "python3"), "python"),
+    **dict.fromkeys(("js", "node", "nodejs", "node.js"), "javascript"),
+    "golang": "go",
+}
 """Other common names of the languages in `SKELETONS`."""
 
 

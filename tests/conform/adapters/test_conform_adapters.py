@@ -1,4 +1,4 @@
-"""The adapters that ship: a sample broker with a hash of its own, and skeletons to fill in.
+"""The skeletons of adapters, which users fill in.
 
 An adapter is the program through which the conformance suite calls a broker. A profile is a group
 of calls. At the level "L3", the suite compares replies, outgoing requests and internal state.
@@ -6,61 +6,34 @@ of calls. At the level "L3", the suite compares replies, outgoing requests and i
 
 import json
 import re
+import runpy
 import shutil
 import subprocess
-import sys
 import tarfile
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-import malachi_model.checker.conform.adapters
 from malachi_model.checker.calls.operations import OPERATIONS
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.commands.conform.small_commands import write_new_files
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.playing.bench import Bench, needs_missing_hash
-from malachi_model.checker.conform.frontend.playing.suite_run import ScenarioResult, run_scenario
-from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
-from malachi_model.checker.conform.frontend.scenarios.walks import walks
 from malachi_model.checker.conform.frontend.skeletons import SKELETONS
-from malachi_model.checker.conform.transport.messages import Limits, Message
-from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
+from malachi_model.checker.conform.transport.messages import Message
 from malachi_model.checker.json_codecs.terms import to_json_line
 from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.releases import NEWEST
-from tests.support.adapters.conformance import claim, run_all
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import RangeId
 
-SAMPLE = Path(malachi_model.checker.conform.adapters.__file__).parent / "sample.py"
 PATIENT = ("--start-ms", "120000")
 PACKAGES = {"node": "nodejs", "go": "golang-go", "elixir": "elixir", "python3": "python3"}
 PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
-
-
-@pytest.mark.slow
-def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None:
-    """The sample shares no code with the reference, and hashes keys and ranks brokers its own way.
-
-    It plays each written scenario and two random ones for each of its profiles, except for those
-    that depend on Malachi's hash.
-    """
-    limits = Limits(start_ms=120_000, turn_ms=60_000)
-    bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], limits), limits)
-    scenarios = [
-        one
-        for one in (*shipped_scenarios(), *walks(PROFILES, 2, 0))
-        if set(one.reported_profiles) <= set(PROFILES)
-        and not needs_missing_hash(bench.welcome(), one)
-    ]
-
-    results = list(run_all(bench, scenarios, "L3", shrink=False))
-    bench.close()
-
-    assert [each.scenario.id for each in results if each.outcome != "pass"] == []
-    assert claim(results) == "L3 core+plan+roll+reshape"
 
 
 def changed(text: str, before: str, after: str) -> str:
@@ -69,47 +42,18 @@ def changed(text: str, before: str, after: str) -> str:
     return text.replace(before, after)
 
 
-def played(sample: str, name: str, folder: Path) -> ScenarioResult:
-    """Run a shipped scenario on an adapter with the source `sample`, and return the result."""
-    adapter = folder / "adapter.py"
-    adapter.write_text(sample, "utf-8")
-    limits = Limits(start_ms=120_000, turn_ms=60_000)
-    bench = Bench(lambda: start_over_pipes([sys.executable, str(adapter)], limits), limits)
-    result = run_scenario(
-        bench, next(each for each in shipped_scenarios() if each.id == name), "L3", shrink=False
-    )
-    bench.close()
-    return result
+def test_the_python_skeleton_writes_and_reads_each_kind_of_value(tmp_path: Path) -> None:
+    write_new_files(SKELETONS["python"].texts(), tmp_path)
+    skeleton = SimpleNamespace(**runpy.run_path(str(tmp_path / "adapter.py")))
+    kind = tuple[Map[RangeId, bytes | None], frozenset[str], tuple[int, ...]]
+    ours = Map({RangeId("t", 0): b"\xff", RangeId("t", 1): None}), frozenset("a"), (1, 2**60)
+    keys = {("t", 0): b"\xff", ("t", 1): None}
+    table = skeleton.Table({key: skeleton.maybe(value) for key, value in keys.items()})
 
+    written = skeleton.write((table, frozenset("a"), [1, 2**60]))
 
-@pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize("produce", ["tally", "plan"])
-def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
-    produce: str, tmp_path: Path
-) -> None:
-    """[ROL-11] A segment has to roll when its size equals the limit.
-
-    The edited sample rolls only above the limit. There is one scenario for each way to produce.
-    """
-    limit = 'broker.options["segment_max_bytes"]'
-    sample = changed(SAMPLE.read_text("utf-8"), f"total < {limit}", f"total <= {limit}")
-
-    result = played(sample, f"roll-a-{produce}-that-reaches-the-threshold", tmp_path)
-
-    assert result.outcome == "fail/state"
-    assert result.mismatch is not None
-    assert result.mismatch.rule_id == "ROL-11"
-
-
-def test_a_sample_broker_may_refuse_invalid_options_with_an_error_reply(tmp_path: Path) -> None:
-    # The sample raises for such options. This variant replies with an error instead.
-    raised = "raise ValueError("
-    words = '"brokers, replication_factor and segment_max_bytes must not be empty")'
-    sample = changed(
-        SAMPLE.read_text("utf-8"), f"{raised}{words}", 'return None, error("invalid_argument")'
-    )
-
-    assert played(sample, "core-options-outside-their-domain", tmp_path).outcome == "pass"
+    assert json.loads(written) == json.loads(to_json_line(codec_of(kind).encode(ours)))
+    assert skeleton.read(written.encode()) == (keys, frozenset("a"), [1, 2**60])
 
 
 REFUSING = {

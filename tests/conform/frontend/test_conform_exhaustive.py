@@ -5,16 +5,14 @@ call of a frontend in one of those states. The level "L3" compares replies, requ
 """
 
 import re
-import sys
 from collections import Counter
 from dataclasses import dataclass, replace
 from importlib.resources import files
-from pathlib import Path
+from itertools import repeat
 from typing import Any
 
 import pytest
 
-import malachi_model.checker.conform.adapters
 from malachi_model.checker.calls.calls import PROFILES, Answered, Arguments, Effects
 from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.calls.wire_values import LoggedView, as_view, view
@@ -36,7 +34,6 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 )
 from malachi_model.checker.conform.transport.channel import AnswerFun, InProcess, PythonAdapter
 from malachi_model.checker.conform.transport.messages import Limits, Message
-from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options
@@ -57,10 +54,10 @@ from malachi_model.spec.vocabulary import (
 )
 from testbed.scenes.edges import edges
 from testbed.walks.possible_states import impossibilities
+from tests.conform.frontend.test_conform_oracles import Hashing
 from tests.support.adapters.conformance import created, judged
 
 ROOT = RangeId(TopicName("t"), Sequence(0))
-SAMPLE = Path(malachi_model.checker.conform.adapters.__file__).parent / "sample.py"
 LIMITS = Limits(start_ms=120_000, turn_ms=60_000)
 
 
@@ -213,8 +210,8 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
 
 
 @pytest.mark.slow
-def test_the_sample_broker_passes_the_exhaustive_suite_by_loading_and_forking_states() -> None:
-    bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
+def test_a_frontend_with_its_own_hash_passes_the_exhaustive_suite_by_loading_states() -> None:
+    bench = bench_of(Hashing(repeat(7)))
 
     cases = exhaustive_suite("race", bench.welcome(), PROFILES)
     found = failing(bench, cases)

@@ -70,7 +70,10 @@ class Hashing(ReferenceAdapter):
             assert isinstance(brokers, list)
             names = sorted(brokers, key=lambda one: self.rank(segment, Broker(str(one))))
             return {"type": "reply", "id": message["id"], "value": names[::-1]}
-        return super().handle(message, effect)
+        answer = super().handle(message, effect)
+        if message["type"] == "hello":
+            answer["capabilities"] |= {"position": "oracle", "placement": "oracle"}
+        return answer
 
 
 def runs(
