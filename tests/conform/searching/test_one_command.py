@@ -119,7 +119,6 @@ CHANGED = {"scenarios": ("roll-an-answer-is-recorded",), **TODAY}
 def test_a_change_fails_without_a_claim_of_harm_until_it_is_accepted(conformed):
     code, said = conformed(["today", "late"], **CHANGED)
     assert (code, "FAIL (changed)" in said, "--accept" in said) == (Exit.BROKEN, True, True), said
-    assert "A user may see" not in said
 
     code, said = conformed(["today", "late"], "--accept", **CHANGED)
     assert (code, "calls: 1 changed\n" in said) == (Exit.OK, True), said

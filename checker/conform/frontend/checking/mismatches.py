@@ -272,20 +272,6 @@ def summarise(mismatch: CallMismatch) -> str:
     return f"{call}: expected {expected}{where}, got {got}"
 
 
-def harm_sentence(rule_id: str) -> str:
-    """Return a guess at the harm of breaking a rule, for a run without a search."""
-    found = harm_sentences()
-    harm = found.get(rule_id) or found[rule_id.partition("-")[0]]
-    return f"A user may see, if this is a mistake: {harm}."
-
-
-@cache
-def harm_sentences() -> Mapping[str, str]:
-    """Map rule ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
-    listed = shipped_toml("malachi_model.checker.conform.frontend.checking", "harm_to_users.toml")
-    return {name: text for text, names in listed.items() for name in names.split()}
-
-
 OPENED = "PLC-2"
 PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
 """Maps fields of a frontend's state to their names in recordings, where those differ."""

@@ -54,7 +54,7 @@ def _test_case(checked: CheckedResult, summary: Summary) -> Case:
         skipped = result.note
     elif result.outcome in BREAKDOWNS or not checked.is_expected:
         titles = (result_title(checked, each) for each in checked.unknown or (None,))
-        text = "\n".join(failure_with_rerun(checked, summary.rerun, guesses=summary.guesses))
+        text = "\n".join(failure_with_rerun(checked, summary.rerun))
         failures = [Failure("; ".join(titles), result.outcome, text)]
     group = "+".join(result.scenario.reported_profiles)
     return Case(result.scenario.id, group, failures, skipped, result.seconds)

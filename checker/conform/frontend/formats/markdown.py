@@ -55,7 +55,7 @@ def github_annotations(summary: Summary) -> Iterator[str]:
     for number, group in enumerate(causes[:ANNOTATIONS], 1):
         more = len(causes) - ANNOTATIONS if number == ANNOTATIONS else 0
         follow = [f"{more:,} more causes follow"] if more > 0 else []
-        text = "\n".join([*group.lines(summary.rerun, guesses=summary.guesses), *follow])
+        text = "\n".join([*group.lines(summary.rerun), *follow])
         yield github_annotation("error", text, title=f"{group.title} ({group.scenario_count_text})")
     if (harm := summary.search.violation) and len(causes) < ANNOTATIONS:
         text = "\n".join(summary.search.report_lines(is_verbose=False))

@@ -156,7 +156,7 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     """Return the message of a SARIF result. GitHub may show only its first sentence."""
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
-    details = group.lines(summary.rerun, guesses=summary.guesses)
+    details = group.lines(summary.rerun)
     lines = [f"{group.title}.", *details, f"Shown by {', '.join(names)}"]
     return "\n".join(lines)
 

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 from malachi_model.checker.bugs.bugs import open_bugs_in
 from malachi_model.checker.calls.calls import PROFILES
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, harm_sentence
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
 from malachi_model.checker.conform.frontend.formats.tested import lines_on_tested_code
@@ -61,7 +61,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
     yield from cause_lines(summary, is_short=shows_all)
     if shows_all:
         for checked in summary.failed:
-            yield from failure_with_rerun(checked, summary.rerun, guesses=summary.guesses)
+            yield from failure_with_rerun(checked, summary.rerun)
     yield from change_lines(summary, is_verbose=is_verbose)
     yield from ending_lines(summary.bad_endings)
     yield from summary.search.report_lines(is_verbose=is_verbose)
@@ -156,9 +156,7 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
         if is_short and group.advice:
             yield f"     {group.advice}"
         if not is_short:
-            yield from (
-                f"     {line}" for line in group.lines(summary.rerun, guesses=summary.guesses)
-            )
+            yield from (f"     {line}" for line in group.lines(summary.rerun))
             if group.first.weighed.result.complaints:
                 yield "     it last wrote on standard error:"
                 written = last_lines(group.first.weighed.result.complaints)
@@ -192,15 +190,13 @@ def missing_calls_phrase(results: list[ScenarioResult]) -> str:
     return f"{len(calls)} calls of {', '.join(one for one in PROFILES if one in names)}"
 
 
-def failure_with_rerun(
-    checked: CheckedResult, rerun: Rerun, *, guesses: bool = True
-) -> Iterator[str]:
+def failure_with_rerun(checked: CheckedResult, rerun: Rerun) -> Iterator[str]:
     """Yield the description of an unexpected result, and the command to reproduce it."""
-    yield from failure_lines(checked, guesses=guesses)
+    yield from failure_lines(checked)
     yield f"  See it again: {rerun.command_for(checked.result.scenario.id)}"
 
 
-def failure_lines(checked: CheckedResult, *, guesses: bool = True) -> Iterator[str]:
+def failure_lines(checked: CheckedResult) -> Iterator[str]:
     """Yield the description of an unexpected result, line by line."""
     result = checked.result
     yield f"{result.scenario.id}: {checked.complaint}"
@@ -208,8 +204,6 @@ def failure_lines(checked: CheckedResult, *, guesses: bool = True) -> Iterator[s
         yield f"  {result.note}"
     if result.mismatch is not None:
         yield from (f"  {line}" for line in result.mismatch.lines())
-        if guesses and (rule_id := result.mismatch.first.rule_id):
-            yield f"  {harm_sentence(rule_id)}"
         spec_rule_lines = tested_spec_rule_lines(
             result.scenario.rule_ids, result.mismatch.first.rule_id
         )

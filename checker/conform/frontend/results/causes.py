@@ -139,7 +139,7 @@ class FailureGroup:
             return not checked.result.is_as_accepted
         return failure.mismatch.outcome in DIFFERENCES and is_ordinary_failure(checked)
 
-    def lines(self, rerun: Rerun, *, guesses: bool = True) -> Iterator[str]:
+    def lines(self, rerun: Rerun) -> Iterator[str]:
         """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
         mismatch = self.mismatch
         known = self.first.weighed.known
@@ -147,8 +147,8 @@ class FailureGroup:
             yield f"It was known as `{known.signature}`. {MENDED}"
         if self.rule_id:
             yield f"{self.rule_id}: {sentence_of(self.rule_id)}"
-            if self.advice or guesses:
-                yield self.advice or mismatches.harm_sentence(self.rule_id)
+        if self.advice:
+            yield self.advice
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
         if mismatch is not None and not self.title.startswith(

@@ -69,7 +69,7 @@ class SearchResults(NamedTuple):
 
     @property
     def has_run(self) -> bool:
-        """Whether it has a result, so that no report needs to guess at harm."""
+        """Whether it has a result."""
         return bool(self.held or self.violation)
 
     @property
@@ -174,11 +174,6 @@ class Summary:
     def edited_again(self) -> list[str]:
         """The functions of those changes that the checkout has changed once more."""
         return sorted({name for it in self.changes for name in self.acceptance.edited_again(it)})
-
-    @property
-    def guesses(self) -> bool:
-        """Whether a report says what harm a difference might do, since no search has shown it."""
-        return not self.search.has_run
 
     @property
     def differs(self) -> bool:
