@@ -12,7 +12,6 @@ import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -198,7 +197,7 @@ class ScenarioPlayer:
             self._bench.acceptance, notes = self.settings.acceptance(level)
             self.notes += notes
         result = run_scenario(self._bench, scenario, level)
-        checked = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
+        checked = known_failures.compare_with_known(result, self._known, known_failures.today())
         return checked, f"{welcome.implementation}, tested at {level}"
 
     def finish(self) -> None:

@@ -12,13 +12,7 @@ from dataclasses import replace
 from itertools import takewhile
 
 from malachi_model.checker.calls.wire_values import codec_of
-from malachi_model.checker.conform.frontend.checking.session import (
-    BROKERS,
-    KEY,
-    POSITION,
-    SEGMENT,
-    SIZE,
-)
+from malachi_model.checker.conform.frontend.checking.oracles import KEY, ask_position, ask_ranking
 from malachi_model.checker.conform.searching.process import FrontendError, Process, malformed
 from malachi_model.checker.json_codecs.terms import MalformedError, Term
 from malachi_model.checker.json_codecs.wire_codecs import Codec
@@ -160,21 +154,16 @@ class Names:
     def _ranking(self, segment_id: SegmentId, names: tuple[Broker, ...]) -> tuple[Broker, ...]:
         if self._process.welcome.capabilities.placement == "phash2":
             return placing.ranking(segment_id, names)
-        args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKERS.encode(names)}
         try:
-            ranked = BROKERS.decode(self._process.ask_hash("rank", args), "reply")
+            return ask_ranking(self._process.ask_hash, segment_id, names)
         except MalformedError as error:
             raise malformed("rank", error) from None
-        if sorted(ranked) != sorted(names):
-            raise malformed("rank", MalformedError("it must return exactly the given brokers"))
-        return ranked
 
     def _position(self, key: bytes | None, size: int) -> words.Position:
         if self._process.welcome.capabilities.position == "phash2":
             return hashing.position_of(key, size)
-        args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
         try:
-            return POSITION.decode(self._process.ask_hash("position", args), "reply")
+            return ask_position(self._process.ask_hash, key, size)
         except MalformedError as error:
             raise malformed("position", error) from None
 

@@ -31,8 +31,10 @@ def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
         raise
     except ChannelError as error:
         refuse_role_program(adapter, bench.limits)
-        wrong = adapter_error(error, adapter, bench)
-        raise WelcomeError(str(wrong), wrong.code, wrong.details) from None
+        said = f"{error.outcome}: the adapter {error}"
+        if isinstance(error, StrayOutputError) and adapter.argv and not adapter.tcp:
+            said += "; standard output is for messages alone: write logs to standard error"
+        raise WelcomeError(said, Exit.BROKEN, last_lines(bench.stderr_tail())) from None
 
 
 def refuse_role_program(adapter: AdapterSpec, limits: Limits) -> None:
@@ -41,14 +43,6 @@ def refuse_role_program(adapter: AdapterSpec, limits: Limits) -> None:
     can_tell = adapter.argv and adapter.is_installed and mistake in OPTIONS.places()
     if can_tell and (hint := OPTIONS.part(mistake)(adapter, limits)):
         raise StartError(hint) from None
-
-
-def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:
-    """Return the command error for an adapter that exited, timed out or sent a bad message."""
-    said = f"{error.outcome}: the adapter {error}"
-    if isinstance(error, StrayOutputError) and adapter.argv and not adapter.tcp:
-        said += "; standard output is for messages alone: write logs to standard error"
-    return CommandError(said, Exit.BROKEN, last_lines(bench.stderr_tail()))
 
 
 def start_error(error: StartError, after: str = "", code: Exit | None = None) -> CommandError:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.conform.frontend.formats import event_stream
 from malachi_model.checker.conform.frontend.playing import parallel
-from malachi_model.checker.conform.frontend.playing.configuration import is_file
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results import known_failures
 from malachi_model.checker.conform.frontend.results.causes import is_failure
@@ -172,7 +171,7 @@ def _with_advice(summary: Summary, plan: Plan, welcome: Welcome) -> Summary:
 def _setup_files(asked: RunOptions) -> tuple[Path, ...]:
     """Return the run's configuration file and the files named in the adapter's command."""
     folder = asked.adapter.folder or Path()
-    adapter = tuple(folder / each for each in asked.adapter.argv if is_file(folder / each))
+    adapter = tuple(folder / each for each in asked.adapter.argv if (folder / each).is_file())
     return adapter if asked.config is None else (asked.config, *adapter)
 
 

@@ -324,16 +324,9 @@ def describe_exit(child: Child) -> str | None:
 def describe_exit_code(code: int) -> str:
     """Describe how a process ended, given its exit code or its negated signal."""
     if code < 0:
-        return f"was ended by signal {signal_name(-code)}"
+        names = {int(known): known.name for known in signal.Signals}  # real-time signals have none
+        return f"was ended by signal {names.get(-code, -code)}"
     return f"ended with exit code {code}"
-
-
-def signal_name(number: int) -> str:
-    """Return a signal's name, or its number if it has no name, like most real-time signals."""
-    try:
-        return signal.Signals(number).name
-    except ValueError:
-        return str(number)
 
 
 def stop_child(child: Child, wait_ms: int = FAREWELL_MS) -> int | None:

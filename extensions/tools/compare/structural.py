@@ -8,8 +8,7 @@ from enum import Enum
 from functools import cache
 from typing import Any
 
-from malachi_model.checker.conform.frontend.checking.mismatches import format_value
-from malachi_model.checker.support.differences import ABSENT, PathChange
+from malachi_model.checker.support.differences import ABSENT, PathChange, format_scalar, shown
 from malachi_model.extensions.tools.compare.results import SIDES, Gap
 
 PLAIN = frozenset({int, str, bytes, bool, float, type(None)})
@@ -164,3 +163,8 @@ class ValueComparer:
         return tuple(
             name for name in common if not {new.__name__, f"{new.__name__}.{name}"} & ignored
         )
+
+
+def format_value(value: object) -> str:
+    """Format a value for readers, with enums as their values, such as `sealed`."""
+    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else format_scalar(one))

@@ -20,11 +20,11 @@ from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.commands.conform.small_commands import write_new_files
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform import adapters
 from malachi_model.checker.conform.frontend.scenarios.targeted import steps_of
 from malachi_model.checker.conform.frontend.skeletons import SKELETONS
 from malachi_model.checker.conform.transport.messages import Message
 from malachi_model.checker.json_codecs.terms import to_json_line
-from malachi_model.checker.rules.rules import Profile
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.releases import NEWEST
@@ -33,7 +33,6 @@ from malachi_model.spec.vocabulary import RangeId
 
 PATIENT = ("--start-ms", "120000")
 PACKAGES = {"node": "nodejs", "go": "golang-go", "elixir": "elixir", "python3": "python3"}
-PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
 
 
 def changed(text: str, before: str, after: str) -> str:
@@ -179,7 +178,7 @@ def test_the_skeleton_in_go_is_laid_out_as_its_formatter_does() -> None:
     gofmt = shutil.which("gofmt")
     if gofmt is None:
         pytest.skip("go is not installed: apt-get install golang-go")
-    sources = SAMPLE.parent.glob("*.go.txt")
+    sources = Path(adapters.__file__).parent.glob("*.go.txt")
 
     done = subprocess.run([gofmt, "-d", *sources], check=True, capture_output=True, timeout=60)
 

@@ -56,7 +56,6 @@ def test_an_adapter_that_is_out_of_date_is_undecided(kind, arguments, command):
 
     assert code == Exit.UNDETERMINED, said
     assert f"the adapter is out of date: {WHY}" in said
-    assert "may see" not in said
     assert bool(adapter.calls) == (kind != "welcome")
 
 

@@ -13,7 +13,7 @@ from malachi_model.checker.calls.operations import (
     operation_with,
     wrap_operation,
 )
-from malachi_model.checker.conform.frontend.checking import session
+from malachi_model.checker.conform.frontend.checking import oracles
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
@@ -178,8 +178,8 @@ class Quirky:
 
     def _hash(self, op, args):
         if op == "position":
-            return position_of(session.KEY.decode(args["key"], "key"), args["size"])
-        segment = session.SEGMENT.decode(args["segment"], "segment")
+            return position_of(oracles.KEY.decode(args["key"], "key"), args["size"])
+        segment = oracles.SEGMENT.decode(args["segment"], "segment")
         return sorted(args["brokers"], key=lambda it: hashed(segment, it), reverse=True)
 
 

@@ -221,11 +221,8 @@ def kind_of(value: object, other: object) -> str:
 
 def difference_in_words(difference: PathChange) -> str:
     """Format a difference: the field's path, the allowed value and the observed value."""
-    allowed, observed_value = (
-        format_truncated(difference.before),
-        format_truncated(difference.after),
-    )
-    return f"{with_short_ids(difference.path)}: {allowed} is allowed, {observed_value} came"
+    allowed, observed = format_truncated(difference.before), format_truncated(difference.after)
+    return f"{with_short_ids(difference.path)}: {allowed} is allowed, {observed} came"
 
 
 def format_truncated(value: object, width: int = WIDTH) -> str:
@@ -335,9 +332,6 @@ def rule_id_of_state(op: str, path: str, mode: Mode) -> str:
     return OF_CALL.get((op, part), of_part)
 
 
-FILE = "unobserved.toml"
-
-
 @cache
 def unobserved_spec_rules() -> Mapping[str, str]:
     """Map the id of each rule that these tests cannot observe to the reason.
@@ -349,4 +343,4 @@ def unobserved_spec_rules() -> Mapping[str, str]:
 
 def read_unobserved() -> Mapping[str, list[dict[str, str]]]:
     """Read `unobserved.toml`: the rules and replies that these tests cannot check."""
-    return shipped_toml("malachi_model.checker.conform", FILE)
+    return shipped_toml("malachi_model.checker.conform", "unobserved.toml")

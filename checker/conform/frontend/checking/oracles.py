@@ -8,15 +8,18 @@ sends the adapter the call `position`, and then expects the record in the range 
 answer.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.calls.environment import Backend
+from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking import behaviours
 from malachi_model.checker.conform.transport.messages import Capabilities
 from malachi_model.checker.conform.transport.reported_state import BLANK
-from malachi_model.checker.json_codecs.wire_codecs import Memoized
+from malachi_model.checker.json_codecs.terms import MalformedError, Term
+from malachi_model.checker.json_codecs.wire_codecs import Codec, Memoized
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
@@ -26,11 +29,26 @@ Question = tuple[bytes | None, int] | SegmentId
 A key and a keyspace size ask for the key's position. A segment id asks for the order of preference
 of the brokers.
 """
-Ask = Callable[[Question], Any]
-"""A function that asks the implementation for a key's position or a ranking of brokers.
+Ask = Callable[[str, dict[str, Term]], Term]
+"""A function that makes the call `rank` or `position`, and returns its reply."""
+SEGMENT, KEY, SIZE = codec_of(SegmentId), codec_of(bytes | None), codec_of(int)
+BROKERS: Codec[tuple[Broker, ...]] = codec_of(tuple[Broker, ...])
+POSITION: Codec[Position] = codec_of(Position)
 
-A ranking begins with the preferred broker.
-"""
+
+def ask_ranking(ask: Ask, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Broker, ...]:
+    """Return some brokers as an adapter ranks them, the best first. Raises MalformedError."""
+    args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKERS.encode(brokers)}
+    ranking = BROKERS.decode(ask("rank", args), "reply")
+    if sorted(ranking) != sorted(brokers):
+        raise MalformedError("`rank` must return exactly the brokers that it was given")
+    return ranking
+
+
+def ask_position(ask: Ask, key: bytes | None, size: int) -> Position:
+    """Return a key's position by an adapter's hash. Raises MalformedError."""
+    args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
+    return POSITION.decode(ask("position", args), "reply")
 
 
 class UnaskedError(Exception):
@@ -68,6 +86,15 @@ class Oracles:
         self._predictions: Memoized[tuple[behaviours.Behaviour, tuple[Question, ...]]] = Memoized(
             self._predict
         )
+
+    @contextmanager
+    def asking(self, ask: Ask) -> Iterator[None]:
+        """Let the reference ask the adapter within a block, in which that is idle."""
+        self.ask = ask
+        try:
+            yield
+        finally:
+            self.ask = None
 
     def begin_run(self) -> None:
         """Start a new run: each hash result is requested from the adapter again."""
@@ -117,9 +144,11 @@ class Oracles:
         """Ask the adapter once per run and cache its answer; return whether it has changed."""
         if self.ask is None or question in self._asked:
             return False
-        answer = self.ask(question)
         if isinstance(question, SegmentId):
-            answer = {broker: -index for index, broker in enumerate(answer)}
+            ranking = ask_ranking(self.ask, question, self.universe)
+            answer: object = {broker: -index for index, broker in enumerate(ranking)}
+        else:
+            answer = ask_position(self.ask, *question)
         self._asked.add(question)
         if self._known.setdefault(question, answer) == answer:
             return False

@@ -26,7 +26,6 @@ from malachi_model.checker.calls.environment import Backend, Effect
 from malachi_model.checker.calls.event_recorder import OuterEvent
 from malachi_model.checker.calls.operations import wrap_operation
 from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
-from malachi_model.checker.calls.wire_values import codec_of
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     UNLEARNED,
@@ -45,7 +44,6 @@ from malachi_model.checker.conform.frontend.checking.mismatches import CallMisma
 from malachi_model.checker.conform.frontend.checking.oracles import (
     OracleAnswers,
     Oracles,
-    Question,
     UnaskedError,
 )
 from malachi_model.checker.conform.frontend.checking.orders import calls_by_range, reordered_calls
@@ -76,16 +74,13 @@ from malachi_model.checker.conform.transport.messages import Level, Limits, Mess
 from malachi_model.checker.conform.transport.pipes_and_sockets import OutOfDateError
 from malachi_model.checker.conform.transport.reported_state import State
 from malachi_model.checker.json_codecs.terms import MalformedError, Term
-from malachi_model.checker.json_codecs.wire_codecs import Codec, Memoized
+from malachi_model.checker.json_codecs.wire_codecs import Memoized
 from malachi_model.checker.support.differences import differences
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
+from malachi_model.spec.vocabulary import Broker, RangeId
 
 TEXT = "shows a state that is not allowed"
-SEGMENT, KEY, SIZE = codec_of(SegmentId), codec_of(bytes | None), codec_of(int)
-BROKERS: Codec[tuple[Broker, ...]] = codec_of(tuple[Broker, ...])
-POSITION: Codec[Position] = codec_of(Position)
 
 
 def greet(channel: Channel, limits: Limits) -> Welcome:
@@ -294,9 +289,13 @@ class AdapterSession:
             self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state
         )
         received = self._channel.exchange(message, checker.answer_request)
-        ended = self._finish_call(checker, received)
+        # A page with other records than the predicted ones needs the hashes of their keys.
+        with self._oracles.asking(self._call_oracle):
+            ended = checker.finish_call(received)
         self.calls += 1
-        self._follow_refresh(step, states[0].front, checker)
+        if self._follows_refreshes:
+            refresh = self._refreshes[step.broker]
+            self._refreshes[step.broker] = refresh.after(step.op, states[0].front, checker.accepted)
         self._usual_reply = checker.usual.reply
         if checker.has_made_other_choices():
             self.other_choices.add(step.op)
@@ -414,23 +413,6 @@ class AdapterSession:
                 if (right.reply, right.front) != (usual.reply, usual.front):
                     self.bugs_met.add(bug)
 
-    def _follow_refresh(self, step: BrokerCall, before: Frontend, checker: CallChecker) -> None:
-        if self._follows_refreshes:
-            refresh = self._refreshes[step.broker]
-            self._refreshes[step.broker] = refresh.after(step.op, before, checker.accepted)
-
-    def _finish_call(self, checker: CallChecker, received: Message) -> tuple[PossibleState, ...]:
-        """Check the message that ends a call, and return the frontend's possible states.
-
-        The adapter is idle again, so it can be asked for hashes. That is needed if its page has
-        other records than the predicted one.
-        """
-        self._oracles.ask = self._ask_position_or_rank
-        try:
-            return checker.finish_call(received)
-        finally:
-            self._oracles.ask = None
-
     def _unopened(self, broker: str) -> PossibleState:
         """Return the state of a frontend before `open`. A restart does not change its choices."""
         made = [each.choices for each in self._possible_states.get(broker, ())] or [frozenset()]
@@ -445,8 +427,7 @@ class AdapterSession:
         needs.
         """
         backend, protocol = self._environment.backend, self._protocol
-        self._oracles.ask = self._ask_position_or_rank
-        try:
+        with self._oracles.asking(self._call_oracle):
             behaviours: list[Behaviour] = []
             predict = self._oracles.predict
             for state in states:
@@ -459,8 +440,6 @@ class AdapterSession:
             if self._welcome.capabilities.placement == "oracle":
                 for state in states:
                     self._ask_for_all_rankings(call, state.front)
-        finally:
-            self._oracles.ask = None
         return CallChecker(
             call,
             behaviours,
@@ -531,18 +510,6 @@ class AdapterSession:
             for each in states
             if call.args["range"] in each.front.offsets
         ]
-
-    def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
-        """Ask the adapter for a key's position, or for its order of brokers for a segment."""
-        if isinstance(question, SegmentId):
-            universe = self._oracles.universe
-            args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
-            ranking = BROKERS.decode(self._call_oracle("rank", args), "reply")
-            if sorted(ranking) != sorted(universe):
-                raise MalformedError("`rank` must return exactly the brokers that it was given")
-            return ranking
-        args = {"key": KEY.encode(question[0]), "size": SIZE.encode(question[1])}
-        return POSITION.decode(self._call_oracle("position", args), "reply")
 
     def _call_oracle(self, oracle: str, args: dict[str, Term]) -> Term:
         """Make one of the calls that reveal the adapter's hashing, and return its reply."""

@@ -6,17 +6,18 @@ drops it.
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from importlib.metadata import version
 from pathlib import Path
 from types import MappingProxyType
+from typing import NamedTuple
 from urllib.parse import quote
 
 from malachi_model.checker.conform.frontend.formats.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.results.causes import FailureGroup
 from malachi_model.checker.conform.frontend.results.summary import Summary
-from malachi_model.checker.support.verdicts import Conclusion, Failed
+from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import clause_of
 
@@ -64,20 +65,14 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 
 def sarif_report(summary: Summary, conclusion: Conclusion) -> str:
     """Return the SARIF report of a run as JSON text, with at most `MOST` causes of failure."""
-    wrong = summary.causes[:MOST]
-    lacking = [NOT_TESTED] if untested_lines(summary) else []
-    harms = [*filter(None, [summary.search.violation])]
-    rules = sorted({*map(rule_id_of, wrong), *lacking, *(HARM for _ in harms)})
+    findings = list(_findings(summary))
+    rules = sorted({finding.rule_id for finding in findings})
     described = [sarif_rule(name) for name in rules]
     driver = {"name": "malachi-model", "version": version("malachi-model"), "rules": described}
     run = {
         "tool": {"driver": driver},
         "invocations": [sarif_invocation(summary, conclusion)],
-        "results": [
-            *(harm_result(harm, rules, summary) for harm in harms),
-            *(cause_result(each, rules, summary) for each in wrong),
-            *(untested_result(rules, summary) for _ in lacking),
-        ],
+        "results": [sarif_result(finding, rules) for finding in findings],
         "properties": {
             "implementation": summary.implementation,
             "claim": summary.claim,
@@ -134,21 +129,43 @@ def sarif_rule(name: str) -> dict[str, object]:
     }
 
 
-def cause_result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
-    """Return the entry of SARIF's `results` for one failure cause: rule, message and location.
+class Finding(NamedTuple):
+    """What becomes one entry of SARIF's `results`."""
 
-    It is located at its smallest scenario, or else at the run's configuration or the adapter.
-    """
-    scenario = group.first.weighed.result.scenario
-    place = physical_location(filter(None, (scenario.path, *summary.files)))
-    logical = [{"fullyQualifiedName": scenario.id, "kind": "scenario"}]
+    rule_id: str
+    text: str
+    identity: str
+    """What is the same for this finding in a later run."""
+    location: dict[str, object]
+
+
+def _findings(summary: Summary) -> Iterator[Finding]:
+    """Each is located at its smallest scenario, or else at the configuration or the adapter."""
+
+    def located(kind: str, name: str, path: Path | None = None) -> dict[str, object]:
+        place = physical_location(filter(None, (path, *summary.files)))
+        return {**place, "logicalLocations": [{"fullyQualifiedName": name, "kind": kind}]}
+
+    if harm := summary.search.violation:
+        lines = [f"{harm.name}: {harm.reason}.", *summary.search.report_lines(is_verbose=False)]
+        yield Finding(HARM, "\n".join(lines), harm.reason, located("budget", harm.name))
+    for group in summary.causes[:MOST]:
+        scenario = group.first.weighed.result.scenario
+        place = located("scenario", scenario.id, scenario.path)
+        yield Finding(rule_id_of(group), cause_message(group, summary), group.title, place)
+    if untested := "; ".join(untested_lines(summary)):
+        yield Finding(NOT_TESTED, untested, NOT_TESTED, physical_location(summary.files))
+
+
+def sarif_result(finding: Finding, rules: list[str]) -> dict[str, object]:
+    """Return an entry of SARIF's `results`."""
     return {
-        "ruleId": rule_id_of(group),
-        "ruleIndex": rules.index(rule_id_of(group)),
-        "level": "error",
-        "message": message(cause_message(group, summary)),
-        "locations": [{**place, "logicalLocations": logical}],
-        "partialFingerprints": fingerprints(group.title),
+        "ruleId": finding.rule_id,
+        "ruleIndex": rules.index(finding.rule_id),
+        "level": "warning" if finding.identity == NOT_TESTED else "error",
+        "message": message(finding.text),
+        **({"locations": [finding.location]} if finding.location else {}),
+        "partialFingerprints": fingerprints(finding.identity),
     }
 
 
@@ -159,34 +176,6 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     details = group.lines(summary.rerun)
     lines = [f"{group.title}.", *details, f"Shown by {', '.join(names)}"]
     return "\n".join(lines)
-
-
-def harm_result(harm: Failed, rules: list[str], summary: Summary) -> dict[str, object]:
-    """Return the SARIF result with the search's counterexample."""
-    lines = [f"{harm.name}: {harm.reason}.", *summary.search.report_lines(is_verbose=False)]
-    logical = [{"fullyQualifiedName": harm.name, "kind": "budget"}]
-    return {
-        "ruleId": HARM,
-        "ruleIndex": rules.index(HARM),
-        "level": "error",
-        "message": message("\n".join(lines)),
-        "locations": [{**physical_location(summary.files), "logicalLocations": logical}],
-        "partialFingerprints": fingerprints(harm.reason),
-    }
-
-
-def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
-    """Return one SARIF result that lists everything that the run could not test."""
-    text = "; ".join(untested_lines(summary))
-    place = physical_location(summary.files)
-    return {
-        "ruleId": NOT_TESTED,
-        "ruleIndex": rules.index(NOT_TESTED),
-        "level": "warning",
-        "message": message(text),
-        **({"locations": [place]} if place else {}),
-        "partialFingerprints": fingerprints(NOT_TESTED),
-    }
 
 
 def fingerprints(name: str) -> dict[str, str]:

@@ -29,7 +29,7 @@ def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterat
     yield from _unrun_lines(summary, called)
     if not passed or summary.failed or summary.level == "L0":
         return
-    every = sorted(WIRE_OPERATIONS if summary.is_today else OPERATIONS)
+    every = sorted(WIRE_OPERATIONS if summary.release else OPERATIONS)
     if summary.exports:
         every, called = sorted(summary.exports), {name for result in passed for name in result.ran}
     yield _tested_line("functions", every, called, is_verbose=is_verbose)

@@ -9,8 +9,6 @@ from pathlib import Path
 from shutil import which
 from typing import Any
 
-import click
-
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import (
     DEMANDED_TODAY,
@@ -189,16 +187,8 @@ def working_directory(argv: Sequence[str], folder: Path) -> Path | None:
     For compatibility with older files, return None (the current directory) if the command names a
     file that exists in the current directory but not in `folder`.
     """
-    is_from_here = any(is_file(Path(each)) and not is_file(folder / each) for each in argv)
+    is_from_here = any(Path(each).is_file() and not (folder / each).is_file() for each in argv)
     return None if is_from_here else folder
-
-
-def is_file(path: Path) -> bool:
-    """Return whether a command argument names a file; False if it is not even a valid path."""
-    try:
-        return path.is_file()
-    except OSError:
-        return False
 
 
 def parse_address(address: str) -> tuple[str, int]:
@@ -267,12 +257,6 @@ BOUNDS = {
 NAMES_ADAPTER = {"argv", "address", "reference"}
 PATHS = {"files", "save"} | {option for option, _ in KEYS.values() if option.endswith("_path")}
 """Options that name files and folders."""
-
-
-def bounded_type(option: str) -> click.IntRange:
-    """Return the click type that limits a numeric option to its bounds."""
-    least, most = BOUNDS[option]
-    return click.IntRange(least, most)
 
 
 def read_configuration(path: Path) -> dict[str, Any]:

@@ -181,11 +181,6 @@ class Summary:
         return bool(self.causes or self.changes or self.known_count)
 
     @property
-    def is_today(self) -> bool:
-        """Whether the frontend had to follow a release, and not the documented protocol."""
-        return self.release is not None
-
-    @property
     def never_ran(self) -> list[str]:
         """Those of `exports` that no scenario has run."""
         return sorted(self.exports.difference(*(each.result.ran for each in self.weighed)))
@@ -262,11 +257,6 @@ class Summary:
         return Counter(sorted(bug for each in self.weighed for bug in each.result.bugs_met))
 
     @property
-    def call_count(self) -> int:
-        """The total number of calls, without reruns of a scenario."""
-        return sum(each.result.calls for each in self.weighed)
-
-    @property
     def scope_lines(self) -> tuple[str, ...]:
         """One line for each scope of `--exhaustive`, which says how much of it was tested."""
         ids = {each.result.scenario.id for each in self.weighed}
@@ -318,10 +308,8 @@ def counts_line(summary: Summary) -> str:
     counts = Counter(_outcome_in_reports(each.result) for each in summary.weighed)
     text = ", ".join(f"{counts[it]:,} {it}" for it in COUNTED if counts[it])
     known = f", {summary.known_count:,} known" if summary.known_count else ""
-    scenarios, calls = (
-        counted(len(summary.weighed), "scenario"),
-        counted(summary.call_count, "call"),
-    )
+    scenarios = counted(len(summary.weighed), "scenario")
+    calls = counted(sum(each.result.calls for each in summary.weighed), "call")
     ran = sum(it.result.outcome != "unsupported" or it.result.calls > 0 for it in summary.weighed)
     is_part = 0 < ran < len(summary.weighed)
     played = f"{scenarios} ({ran:,} ran, making {calls})" if is_part else f"{scenarios}, {calls}"

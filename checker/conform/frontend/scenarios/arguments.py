@@ -5,6 +5,7 @@ on purpose. For example, `record_seal` usually gets the real end of a segment, a
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from malachi_model.checker.calls.operations import OPERATIONS
@@ -46,11 +47,11 @@ ARGUMENTS: Mapping[str, Draw] = {
     "max": lambda walker, _: vocabulary.Count(walker.chance.choice((0, 1, 2, 2, 5, 50))),
     "min_seq": lambda walker, _: vocabulary.Sequence(walker.chance.randrange(4)),
     "now": lambda walker, _: walker.now,
-    "offset": lambda walker, _: walker.draw_offset(),
+    **dict.fromkeys(("offset", "last", "end_offset"), lambda walker, _: walker.draw_offset()),
     "policy": lambda walker, _: walker.chance.choice(POLICY_NAMES),
     "positions": Walker.draw_positions,
     "range": Walker.draw_range_id,
-    "retry_after": draw_duration,
+    **dict.fromkeys(("retry_after", "window"), draw_duration),
     "roll": Walker.draw_roll,
     "segment": Walker.draw_segment_id,
     "segments": Walker.draw_segments,
@@ -77,23 +78,12 @@ def a_batch(walker: Walker, _broker: str) -> Drawn:
     return {"topic": walker.draw_topic(), "records": records}
 
 
-def draw_adopt_offsets(walker: Walker, broker: str) -> Drawn:
-    """Draw the arguments of `adopt_offsets`: a segment, and the last offset of a batch in it."""
+def draw_about_head(op: str, walker: Walker, broker: str) -> Drawn:
+    """Pick a segment that the frontend mostly knows, its range, and a call's further arguments."""
     segment_id = walker.draw_head_id(broker)
-    return {"range": segment_id.range_id, "segment": segment_id, "last": walker.draw_offset()}
-
-
-def draw_forget_sealed(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `forget_sealed`: a segment, its range and its end offset."""
-    segment_id = walker.draw_head_id(broker)
-    return {"range": segment_id.range_id, "segment": segment_id, "end_offset": walker.draw_offset()}
-
-
-def draw_awaiting_fence(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `awaiting_fence`: a range, a segment and a time window."""
-    segment_id = walker.draw_head_id(broker)
-    found = {"range": segment_id.range_id, "segment": segment_id}
-    return {**found, "now": walker.now, "window": draw_duration(walker)}
+    _, _, *others = OPERATIONS[op].arguments
+    drawn = {name: ARGUMENTS[name](walker, broker) for name in others}
+    return {"range": segment_id.range_id, "segment": segment_id, **drawn}
 
 
 def draw_range_awaiting_fence(walker: Walker, _broker: str) -> Drawn:
@@ -163,12 +153,13 @@ DRAWN: Mapping[str, Draw] = {
     "bind_topic_policy": draw_policy_binding,
     "produce": a_batch,
     "produce_plan": a_batch,
-    "adopt_offsets": draw_adopt_offsets,
-    "awaiting_fence": draw_awaiting_fence,
+    **{
+        op: partial(draw_about_head, op)
+        for op in ("adopt_offsets", "awaiting_fence", "forget_sealed")
+    },
     "range_awaiting_fence": draw_range_awaiting_fence,
     "record_fence": draw_fence_answer,
     "record_seal": draw_fence_answer,
-    "forget_sealed": draw_forget_sealed,
     "put_cache": draw_view,
     "replay_journal": draw_journal,
     "seed_range_state": draw_range_state,

@@ -287,23 +287,17 @@ def crash_without_replicas(call: Run) -> Run:
     return run
 
 
-def unchanged_call(call: Run) -> Run:
-    """Return the call unchanged, for a frontend with a known bug of the documented protocol."""
-    return call
-
-
 def broker_with_bug(
-    name: str,
-    title: str,
-    ops: tuple[str, ...],
-    mistake: Callable[[Run], Run],
-    *,
-    bug: str = "",
-    sentence: str = "",
+    name: str, title: str, ops: tuple[str, ...], mistake: Callable[[Run], Run], sentence: str = ""
 ) -> FaultyBroker:
     """Build a defective frontend by wrapping each of the calls `ops` in `mistake`."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
-    return FaultyBroker(name, title, calls, bug, sentence)
+    return FaultyBroker(name, title, calls, sentence=sentence)
+
+
+def without_fix(name: str, title: str, ops: tuple[str, ...], counterexample: str) -> FaultyBroker:
+    """Return the reference, which has a known bug of the documented protocol in some calls."""
+    return FaultyBroker(name, title, {op: OPERATIONS[op].run for op in ops}, counterexample)
 
 
 SEEDED = (
@@ -329,19 +323,13 @@ def broker_with_defect(name: str) -> FaultyBroker:
     return FaultyBroker(name, fault.title, dict(defective_calls(played)), sentence=sentence)
 
 
-def overfull_read(call: Run) -> Run:
-    """[RDG-9] Return a `read_consume` that may exceed its record limit; `call` is ignored."""
-    del call
-    return operation_with("read_consume", reading.no_clamp).run
-
-
 FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     *map(broker_with_defect, SEEDED),
     broker_with_bug(
         "P1",
         "PAGE-OVER-BUDGET",
         ("read_consume",),
-        overfull_read,
+        lambda _: operation_with("read_consume", reading.no_clamp).run,  # RDG-9
         sentence="A page over several segments holds more records than were asked for",
     ),
     broker_with_bug(
@@ -351,8 +339,8 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         stall_before_empty,
         sentence="A consumer in a gap stays there for ever when the next segment is empty",
     ),
-    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, unchanged_call, bug="F49"),
-    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, unchanged_call, bug="F6"),
+    without_fix("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, "F49"),
+    without_fix("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, "F6"),
     broker_with_bug(
         "P5",
         "UNKNOWN-LOSS-UNSAID",
@@ -367,7 +355,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         crash_without_replicas,
         sentence="A segment without replicas makes the call crash",
     ),
-    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, bug="F23"),
+    without_fix("P7", "REFUSED-MOVE-FOLLOWED", HEALS, "F23"),
 )
 
 
