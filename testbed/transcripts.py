@@ -17,9 +17,12 @@ from pathlib import Path
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import DeclaredProtocol
-from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult
+from malachi_model.checker.conform.frontend.playing.bench import (
+    Bench,
+    PlayResult,
+    without_lacking_queries,
+)
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.targeted import todays_scenarios

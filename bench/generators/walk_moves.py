@@ -18,8 +18,7 @@ from malachi_model.checker.calls.calls import plain_options
 from malachi_model.checker.calls.environment import Injected
 from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, ViewOf
-from malachi_model.checker.conform.frontend.scenarios.arguments import draw_arguments
-from malachi_model.checker.conform.frontend.scenarios.random_values import GROUPS
+from malachi_model.checker.conform.frontend.scenarios.random_values import GROUPS, draw_arguments
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.conform.frontend.scenarios.walks import draw_read_fault
 from malachi_model.reference import rolling

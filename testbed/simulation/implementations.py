@@ -6,7 +6,7 @@ and the simulation answers them. At level L3 it also reports the frontend's stat
 """
 
 from collections.abc import Collection, Mapping
-from functools import cache
+from functools import cache, partial
 from typing import Any, NamedTuple, Protocol
 
 from malachi_model.checker.calls import environment
@@ -18,8 +18,7 @@ from malachi_model.checker.calls.environment import (
 )
 from malachi_model.checker.calls.operations import OPERATIONS, operations_of
 from malachi_model.checker.calls.wire_values import LoggedView
-from malachi_model.checker.conform.frontend.checking.session import BROKERS as BROKER_LIST
-from malachi_model.checker.conform.frontend.checking.session import KEY, POSITION, SEGMENT, SIZE
+from malachi_model.checker.conform.frontend.checking.oracles import ask_position, ask_ranking
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
 from malachi_model.checker.conform.frontend.checking.turns import check_message_id
 from malachi_model.checker.conform.frontend.checking.variants import (
@@ -40,7 +39,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.variants import add_repairs
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, Position, SegmentId
+from malachi_model.spec.vocabulary import Broker
 
 BROKERS = tuple(Broker(f"b{number}") for number in range(1, 5))
 
@@ -153,9 +152,9 @@ class AdapterMember:
         # With `oracle`, the implementation has its own hash functions, and we ask it for results.
         hashing: dict[str, Any] = {}
         if self._capabilities.position == "oracle":
-            hashing["position_fun"] = cache(self._ask_position)
+            hashing["position_fun"] = cache(partial(ask_position, self._ask_hashing))
         if self._capabilities.placement == "oracle":
-            ranking = cache(self._ranking)
+            ranking = cache(partial(ask_ranking, self._ask_hashing, brokers=BROKERS))
             hashing["rank_fun"] = lambda segment_id, broker: -ranking(segment_id).index(broker)
         self.blank = replace(BLANK, options=replace(BLANK.options, **hashing)) if hashing else BLANK
 
@@ -236,16 +235,3 @@ class AdapterMember:
         return self._exchange(messages.call_message(0, "", name, dict(args), 0), {"reply"}).get(
             "value"
         )
-
-    def _ask_position(self, key: bytes | None, size: int) -> Position:
-        """Ask the adapter for the position of a key in a keyspace of this size."""
-        args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
-        return POSITION.decode(self._ask_hashing("position", args), "position")
-
-    def _ranking(self, segment_id: SegmentId) -> tuple[Broker, ...]:
-        """Return the adapter's order of the brokers for a segment; raise if it lists others."""
-        args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKER_LIST.encode(BROKERS)}
-        ranking = BROKER_LIST.decode(self._ask_hashing("rank", args), "rank")
-        if sorted(ranking) != sorted(BROKERS):
-            raise ChannelError("error/protocol", "ranks other brokers than it was given")
-        return ranking

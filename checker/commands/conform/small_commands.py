@@ -42,8 +42,8 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BR
 from malachi_model.checker.conform.stages.adapter_start import (
     WelcomeError,
     start_error,
+    try_first_calls,
 )
-from malachi_model.checker.conform.stages.smoke import try_first_calls
 from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.registry import OPTIONS

@@ -157,7 +157,6 @@ class ConformSettings:
         wants_call_profiles = {*self.profiles} != {DEFENSIVE}
 
         def is_in_a_profile(scenario: Scenario) -> bool:
-            """Return whether the selected profiles include this scenario."""
             tests_wanted_profile = (
                 bool(wanted.intersection(scenario.reported_profiles))
                 or not scenario.reported_profiles

@@ -11,9 +11,8 @@ from dataclasses import dataclass, field, replace
 
 from malachi_model.checker.calls.calls import Arguments
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
-from malachi_model.checker.conform.frontend.playing.bench import Bench
+from malachi_model.checker.conform.frontend.playing.bench import OPTIONAL_READS, Bench
 from malachi_model.checker.conform.frontend.playing.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.playing.lacking_queries import OPTIONAL_READS
 from malachi_model.checker.conform.searching import strict
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Perform
 from malachi_model.checker.conform.searching.process import FrontendError, Process

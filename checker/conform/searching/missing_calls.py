@@ -9,7 +9,7 @@ other call.
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.playing.lacking_queries import OPTIONAL_READS
+from malachi_model.checker.conform.frontend.playing.bench import OPTIONAL_READS
 from malachi_model.checker.machine.settings.budgets import MachineSettings
 from malachi_model.checker.machine.user_code.experiments import Experiment
 from malachi_model.checker.machine.user_code.layers import Version

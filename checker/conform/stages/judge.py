@@ -169,7 +169,6 @@ def _after_accepting(summary: Summary, *, has_passed: bool) -> str:
 
 
 def _next_step(summary: Summary) -> str:
-    """Return the advice that follows the verdict, or an empty string."""
     if summary.search.violation:
         return summary.search.advice
     if summary.causes or summary.edited_again:

@@ -1,16 +1,23 @@
 """The options of `conform run`, and which of them select nothing."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS
 from malachi_model.checker.conform.frontend.playing.configuration import NAMES_ADAPTER
+from malachi_model.checker.conform.frontend.playing.suite_run import WALK
 from malachi_model.checker.conform.frontend.results.summary import SearchResults, Summary
-from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
-from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
-from malachi_model.checker.conform.frontend.selection import ConformSettings, needs_random_scenarios
+from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
+from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES, Exhaustive
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import PREFIX
+from malachi_model.checker.conform.frontend.selection import (
+    FOUNDATION,
+    ConformSettings,
+    needs_random_scenarios,
+)
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.verdicts import Untested
@@ -120,6 +127,53 @@ def repeated_options(scopes: tuple[str, ...], profiles: tuple[str, ...]) -> set[
     """
     is_narrowed = scopes or DEFENSIVE in profiles
     return DECIDING | ({"profiles"} if is_narrowed else set())
+
+
+def unmet_requests(
+    asked: ConformSettings,
+    available: Sequence[Scenario],
+    scopes: Sequence[Exhaustive],
+    selected: Sequence[Scenario],
+) -> Iterator[tuple[str, str]]:
+    """Yield the setting and the option of each, such as `("profiles", "--profile heal")`.
+
+    A folder or a scope that has no scenario to begin with is reported by `Summary.gaps` instead.
+
+    For example, `--profile core --profile heal --only 'core-*'` selects no scenario of `heal`.
+    """
+    for profile in asked.profiles:
+        if not any(_tests_profile(scenario, profile) for scenario in selected):
+            yield "profiles", f"--profile {profile}"
+
+    seeds = range(asked.seed, asked.seed + asked.walks)
+    if seeds and not any(_is_drawn_from(scenario, seeds) for scenario in selected):
+        yield "walks", f"--runs {asked.walks}"
+
+    names = {scenario.id for scenario in selected}
+    for scope in scopes:
+        if scope.scenarios and names.isdisjoint(scenario.id for scenario in scope.scenarios):
+            yield "scopes", f"--exhaustive {scope.scope}"
+
+    for path in asked.files:
+        below = {one.id for one in available if one.path and one.path.is_relative_to(path)}
+        if below and names.isdisjoint(below):
+            yield "files", f"--scenarios {path}"
+
+
+def _tests_profile(scenario: Scenario, profile: str) -> bool:
+    """Whether a scenario tests a profile (group of calls), beyond using it for its setup."""
+    if profile == DEFENSIVE:
+        return realistic_scenario(scenario) is not scenario
+    return profile in {*scenario.reported_profiles, *(scenario.called_profiles - FOUNDATION)}
+
+
+def _is_drawn_from(scenario: Scenario, seeds: range) -> bool:
+    """Whether a scenario is a random one, such as `walk-core-3`, with one of these seeds."""
+    name = scenario.id
+    if scenario.path is not None or not name.startswith(WALK) or name.startswith(PREFIX):
+        return False
+    _, _, seed = name.split("-", maxsplit=2)
+    return int(seed) in seeds
 
 
 EXACT_NAME = re.compile(r"([^*?\[]|\[[*?\[]\])+")

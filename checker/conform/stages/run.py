@@ -12,11 +12,14 @@ from malachi_model.checker.conform.frontend.playing import parallel
 from malachi_model.checker.conform.frontend.playing.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.results import known_failures
 from malachi_model.checker.conform.frontend.results.causes import is_failure
-from malachi_model.checker.conform.frontend.results.fixed_bugs import unseen_fixes, unseen_rules
+from malachi_model.checker.conform.frontend.results.fixed_bugs import (
+    undeclared_fixes,
+    unseen_fixes,
+    unseen_rules,
+)
 from malachi_model.checker.conform.frontend.results.hashes import detect_wrong_hashes
 from malachi_model.checker.conform.frontend.results.known_failures import CheckedResult, today
 from malachi_model.checker.conform.frontend.results.summary import SearchResults, Summary
-from malachi_model.checker.conform.frontend.results.undeclared_fixes import undeclared_fixes
 from malachi_model.checker.conform.stages.adapter_start import WelcomeError
 from malachi_model.checker.conform.stages.options import RunOptions
 from malachi_model.checker.conform.stages.select import Plan

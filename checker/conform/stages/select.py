@@ -21,9 +21,8 @@ from malachi_model.checker.conform.frontend.selection import (
     name_matches,
     profiles_named,
 )
-from malachi_model.checker.conform.frontend.unmet_requests import unmet_requests
 from malachi_model.checker.conform.stages.adapter_start import WelcomeError, read_welcome
-from malachi_model.checker.conform.stages.options import RunOptions, unmet_items
+from malachi_model.checker.conform.stages.options import RunOptions, unmet_items, unmet_requests
 from malachi_model.checker.conform.transport.messages import LEVELS, Level, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.support.garbage import infrequent_gc

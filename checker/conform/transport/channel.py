@@ -136,7 +136,6 @@ class RecordingChannel:
         return self.channel.stderr_tail()
 
     def _record_answer(self, answer: AnswerFun, effect: Message) -> Message:
-        """Answer a request of the adapter, and record both messages."""
         self.lines.append(("<", effect))
         answered = answer(effect)
         self.lines.append((">", answered))

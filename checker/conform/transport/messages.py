@@ -216,7 +216,6 @@ def string_set_codec(codec: Codec[str]) -> Codec[Any]:
     """Return a codec for a set of strings, encoded as a plain list in any order."""
 
     def decode(term: Term, path: str) -> frozenset[str]:
-        """Decode a list of strings as a set."""
         return frozenset(codec.decode(each, path) for each in items(term, path))
 
     return Codec(list, decode, array(codec.schema))

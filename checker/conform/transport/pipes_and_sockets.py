@@ -231,7 +231,6 @@ class Streams:
             self._read_stderr()
 
     def _timeout_message(self) -> str:
-        """Return the error message for an adapter that did not answer in time."""
         reason = f"did not answer within {self._turn_ms:,} ms"
         if not self._buffer:
             return reason
@@ -507,7 +506,6 @@ def _start_relay(output: IO[bytes]) -> Thread:
 
 
 def _finish_relay(relay: Thread | None) -> None:
-    """Wait briefly for the thread that copies a child's output, if there is one."""
     if relay is not None:
         relay.join(FAREWELL_MS / MILLIS)
 

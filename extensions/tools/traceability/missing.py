@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from malachi_model.checker.calls.calls import CALLS
-from malachi_model.checker.conform.frontend.scenarios.arguments import ARGUMENTS, DRAWN
+from malachi_model.checker.conform.frontend.scenarios.random_values import ARGUMENTS, DRAWN
 from malachi_model.checker.invariants.of_harm import INVARIANTS
 from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS

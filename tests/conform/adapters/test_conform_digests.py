@@ -3,7 +3,6 @@
 import json
 import shutil
 import subprocess
-import sys
 import time
 from contextlib import closing
 from itertools import count
@@ -29,7 +28,7 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Ok
 from testbed import elixir
 from testbed.javascript_port import port_command
-from tests.conform.adapters.test_conform_adapters import SAMPLE, changed
+from tests.conform.adapters.test_conform_adapters import changed
 from tests.support.adapters.conformance import PATIENT, created, judged, opened
 
 pytestmark = pytest.mark.slow
@@ -122,8 +121,6 @@ def adapter(request, tmp_path, monkeypatch):
         return
     if request.param == "stand-in":
         program = request.getfixturevalue("stand_in")
-    elif request.param == "sample":
-        program = [sys.executable, str(SAMPLE)]
     elif request.param == "port":
         need("node")
         program = port_command()
@@ -136,7 +133,7 @@ def adapter(request, tmp_path, monkeypatch):
         yield Conversation(channel)
 
 
-WHOLE = ["reference", "sample", "port", "stand-in"]
+WHOLE = ["reference", "port", "stand-in"]
 
 
 @pytest.mark.parametrize("adapter", [*WHOLE, *sorted({*SKELETONS} - {"elixir"})], indirect=True)

@@ -12,8 +12,7 @@ import pytest
 from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.commands.conform import changes as command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.checking.changes import Change
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, Change
 from malachi_model.checker.conform.frontend.playing.accepted import (
     Acceptance,
     Sighting,

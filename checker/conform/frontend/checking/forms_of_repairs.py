@@ -57,7 +57,6 @@ def keep_every_view(op: str, inner: Function, frontend: Frontend, *arguments: An
     callback_index = len(call.arguments) + [kind for _, kind in call.callbacks].index("command")
 
     def send_command(held: View, request: Command) -> tuple[View, CommandReply]:
-        """Send a command, and remember the view if it changed."""
         view, reply = arguments[callback_index](held, request)
         if view is not held:
             new_views.append((view, request))
@@ -166,7 +165,6 @@ def produce_by_range(
     combined, sent = Produced(()), list[SegmentId]()
 
     def replicate(dispatch: vocabulary.Dispatch) -> replies.ReplicateReply:
-        """Append a batch, and note the segment to which it was sent."""
         sent.append(dispatch.segment_id)
         answer: replies.ReplicateReply = callbacks[0](dispatch)
         return answer

@@ -8,24 +8,28 @@ the run, so the failures of one bug in many scenarios fall into one group.
 In a `PathChange`, `before` is the allowed value, and `after` is the observed one.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cache
+from hashlib import sha256
 from typing import Literal, NamedTuple, get_args
 
 from malachi_model.checker.calls import environment
 from malachi_model.checker.calls.calls import Mode
+from malachi_model.checker.calls.environment import Effect, ReadEffect
 from malachi_model.checker.calls.serving_calls import SERVING_CALLS
 from malachi_model.checker.conform.frontend.checking import phrases
 from malachi_model.checker.conform.frontend.checking.phrases import with_short_ids
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.model.cases import broken_rules
 from malachi_model.checker.model.cases.broken_rules import CALLS, OF_CALL, READS, STATE, VIEWS
 from malachi_model.checker.support.differences import (
     ABSENT,
     PathChange,
     differences,
+    shown,
 )
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clauses, sentence_of
@@ -181,11 +185,40 @@ class CallMismatch:
             yield f"  and {len(self.places) - PLACES} more differences"
 
     def _message_lines(self) -> Iterator[str]:
-        """Yield a line for the observed message, and for the first allowed ones."""
         if self.observed is not None:
             yield f"  observed: {format_truncated(self.observed)}"
         for number, each in enumerate(self.allowed[:ALLOWED], 1):
             yield f"  allowed {number} of {len(self.allowed)}: {format_truncated(each)}"
+
+
+DIGITS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One call in which a frontend differs from the reference.
+
+    For example, a frontend refuses a produce for which the reference opens a segment. The *symptom*
+    says so in general terms. The *fingerprint* is a hash of all that the frontend did in this one
+    call, so a later edit that refuses with another error, or also moves a counter, gets another.
+    """
+
+    mismatch: CallMismatch
+    fingerprint: str
+
+
+Accepts = Callable[[Change], bool]
+"""Says whether a run goes on after a change."""
+
+
+def fingerprint_of(
+    step: BrokerCall, requests: Iterable[Effect], reply: object, written: Iterable[PathChange]
+) -> str:
+    """Return a hash of a call, of its requests and reply, and of what it wrote to the state."""
+    # A frontend is free to read in any pieces, and to take its ranges in any order.
+    sent = sorted(shown(request) for request in requests if not isinstance(request, ReadEffect))
+    text = shown((step.op, dict(step.args), sent, reply, tuple(written)))
+    return sha256(text.encode(errors="replace")).hexdigest()[:DIGITS]
 
 
 def traits_of(mismatch: CallMismatch) -> set[object]:

@@ -85,7 +85,6 @@ def format_records(records: Iterable[Record]) -> str:
     """Format records as `key=value@offset`, omitting a key or an offset that is None."""
 
     def format_bytes(raw: bytes) -> str:
-        """Format a key or a value; a long one is shown by its size."""
         return repr(raw)[2:-1] or "''" if len(raw) <= SHORT else f"<{len(raw)} bytes>"
 
     text = (
@@ -178,7 +177,6 @@ def describe_step(step: Step) -> str:
 
 
 def _format_outer_event(call: str, args: Mapping[str, Any]) -> str:
-    """Describe what another party did to the control plane or a store."""
     if call == "snapshot":
         return f"the control plane is read, as {args['name']}"
     if call == "authority_command":
@@ -211,7 +209,6 @@ def _format_fault(fault: environment.Injected) -> str:
 
 
 def _format_reply(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
-    """Format a reply briefly for the line of its call."""
     if (text := reply_in_words(reply, format_records)) is not None:
         return text
     if isinstance(reply, Metadata):

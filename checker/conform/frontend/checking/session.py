@@ -33,14 +33,18 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     CallInput,
     PossibleState,
     allowed_behaviours,
+    consistent_behaviours,
     planned_ranges,
     predict_once,
 )
-from malachi_model.checker.conform.frontend.checking.changes import Accepts, Change, fingerprint_of
-from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
 from malachi_model.checker.conform.frontend.checking.journals import Journal, JournalPast
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    Accepts,
+    CallMismatch,
+    Change,
+    fingerprint_of,
+)
 from malachi_model.checker.conform.frontend.checking.oracles import (
     OracleAnswers,
     Oracles,
@@ -200,7 +204,6 @@ class AdapterSession:
         return None
 
     def _next_id(self) -> int:
-        """Return a new message id."""
         self._message_id += 1
         return self._message_id
 
@@ -212,7 +215,6 @@ class AdapterSession:
         check_message_id(received, self._message_id)
 
     def _play_step(self, step: Step) -> CallMismatch | None:
-        """Play one step, and return its mismatch or None."""
         match step:
             case BrokerCall(op="seed_counter") if HORIZON in self._protocol.repairs:
                 # With this repair, a server recovers only a majority's end, which is the mark too.
@@ -313,7 +315,6 @@ class AdapterSession:
         return mismatch and self._unless_accepted(mismatch, ending)
 
     def _judge_messages(self, ending: Ending) -> CallMismatch | None:
-        """Return the mismatch in the requests or the reply of a call, if there is one."""
         mismatch, broker = ending.checker.mismatch, ending.step.broker
         if mismatch is None:
             return None
@@ -384,7 +385,6 @@ class AdapterSession:
     def _are_journals_alike(
         self, broker: str, front: Frontend, ours: object, theirs: object
     ) -> bool:
-        """Return whether replaying a frontend's journal does what replaying ours does."""
         past, backend = self._journal_pasts.get(broker), self._environment.backend
         # With `no-replay` a refresh uses the journal in another way, which `Refresh` follows.
         if past is None or "no-replay" in self._protocol.repairs:
@@ -485,7 +485,6 @@ class AdapterSession:
         requests: Sequence[Effect],
         reply: object,
     ) -> Iterator[Behaviour]:
-        """Yield the allowed behaviours of a call in the order that its messages show."""
         backend = self._environment.backend
         for state in states:
             for ordered in reordered_calls(call, state.front, backend, requests, reply):
@@ -520,7 +519,6 @@ class AdapterSession:
         return received["value"]
 
     def _snapshot(self, broker: str) -> Term:
-        """Ask the adapter for a frontend's state. Raises MalformedError."""
         received = self._channel.exchange(messages.snapshot_message(self._next_id(), broker))
         self._check_message(received, "state", "value")
         return received["value"]

@@ -104,7 +104,6 @@ class CallChecker:
         """A tuple of the frontend's decoded reply; empty after a crash or an earlier mismatch."""
 
     def _read_effect(self, message: messages.Message) -> tuple[Kind, Effect]:
-        """Validate an adapter's request, such as a read; return its kind and its content."""
         if messages.type_of(message) != "effect":
             reason = f"said {messages.type_of(message)[:60]} instead of an effect"
             raise ChannelError("error/protocol", reason)
@@ -194,7 +193,6 @@ class CallChecker:
     def _remember_read(
         self, effect: Effect, answer: Answer, fault: environment.Injected | None
     ) -> None:
-        """If the adapter's request is a read, remember it together with the store's reply."""
         if isinstance(effect, environment.ReadEffect):
             assert isinstance(answer, ReadReply)
             self._store_reads.append(StoreRead(effect, answer, fault is None))
@@ -259,7 +257,6 @@ class CallChecker:
         return self._has_own_order or self.usual.reply not in self.replies or usual != self.requests
 
     def _check_last_message(self, message: messages.Message) -> None:
-        """Decode and check a reply or a crash."""
         kind = messages.type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} instead of a reply")
@@ -365,7 +362,6 @@ class CallChecker:
     def _record_mismatch(
         self, outcome: Outcome, observed: object, reason: str, crash_kind: str = ""
     ) -> None:
-        """Record a mismatch, with the allowed messages and the rule that it breaks."""
         index = len(self.requests)
         is_effect = outcome == "fail/effect"
         predicted = (

@@ -203,7 +203,6 @@ def missing_repair(
 
 
 def _changes_call(name: str, op: str) -> bool:
-    """Return whether the repair `name` changes the call `op`."""
     is_sent = name == FETCH and "command" in CALLS[op].effects
     return is_sent or ALIKE.get(op, op) in REPAIRS[name].changes
 

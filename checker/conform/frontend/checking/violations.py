@@ -84,7 +84,6 @@ def _general_rule_ids(context: MismatchContext) -> RuleIds:
 
 
 def _produce_rule_ids(context: MismatchContext) -> RuleIds:
-    """Yield the ids of the rules that a mismatch in a produce may break, the best first."""
     options = context.before.options
     sent = getattr(context.actual, "command", None)
     if isinstance(sent, RegisterSegment) and active_segment(context.metadata, sent.range_id):
@@ -128,7 +127,6 @@ def _adopt_rule_ids(context: MismatchContext) -> RuleIds:
 
 
 def _seal_rule_ids(context: MismatchContext) -> RuleIds:
-    """Yield the ids of the rules that a wrong `record_seal` or `record_fence` may break."""
     roll = context.args["roll"]
     segment = context.metadata.segments.get(roll.segment_id)
     if context.place == "effect.command.length":
@@ -175,7 +173,6 @@ def _request_rolls_rule_ids(context: MismatchContext) -> RuleIds:
 
 
 def _stale_head_rule_ids(context: MismatchContext) -> RuleIds:
-    """Yield the ids of the rules that a wrong `drop_stale_active_segments` may break."""
     kept = (each.after for each in context.mismatch.places if each.before is ABSENT)
     if any(isinstance(each, Head) and _has_expired(context.metadata, each) for each in kept):
         yield "RFR-36"
@@ -226,7 +223,6 @@ def _unrecovered_rule_ids(context: MismatchContext) -> RuleIds:
 
 
 def _read_rule_ids(context: MismatchContext) -> RuleIds:
-    """Yield the ids of the rules that a mismatch in a read may break, the best first."""
     page, max_records = context.mismatch.observed, context.args.get("max")
     records = getattr(page, "records", ())
     if max_records is not None and len(records) > max_records:

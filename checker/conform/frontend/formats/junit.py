@@ -46,7 +46,6 @@ def write_junit(summary: Summary, conclusion: Conclusion, path: Path) -> None:
 
 
 def _test_case(checked: CheckedResult, summary: Summary) -> Case:
-    """Return the JUnit test case for the result of one scenario."""
     result, failures, skipped = checked.result, [], None
     if checked.is_expected and checked.known is not None:
         skipped = f"known: {checked.known.reason} ({checked.known.issue})"

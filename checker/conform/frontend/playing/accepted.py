@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import mismatches
-from malachi_model.checker.conform.frontend.checking.changes import Accepts, Change
+from malachi_model.checker.conform.frontend.checking.mismatches import Accepts, Change
 from malachi_model.checker.conform.frontend.checking.phrases import describe_step
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import PREFIX

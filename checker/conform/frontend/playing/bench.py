@@ -1,11 +1,14 @@
-"""Keeps an adapter running, and plays steps against it."""
+"""Keeps an adapter running, plays steps against it, and says which it cannot play."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from malachi_model.checker.calls.serving_calls import SERVING_CALLS
-from malachi_model.checker.conform.frontend.checking.changes import Change
-from malachi_model.checker.conform.frontend.checking.mismatches import BREAKDOWNS, CallMismatch
+from malachi_model.checker.calls.serving_calls import SERVING_CALLS, WIRE_OPERATIONS
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    BREAKDOWNS,
+    CallMismatch,
+    Change,
+)
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
@@ -15,11 +18,6 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     as_shown,
 )
 from malachi_model.checker.conform.frontend.playing.accepted import NOTHING_ACCEPTED, Acceptance
-from malachi_model.checker.conform.frontend.playing.lacking_queries import (
-    OPTIONAL_QUERIES,
-    OPTIONAL_READS,
-    without_lacking_queries,
-)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.channel import (
     Channel,
@@ -30,6 +28,7 @@ from malachi_model.checker.conform.transport.channel import (
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, Program, StartError
 from malachi_model.checker.support.wording import printable
+from malachi_model.reference.repair_table import READS
 from malachi_model.reference.vnodes import View
 
 Connect = Callable[[], Channel]
@@ -191,6 +190,39 @@ def start_error(error: ChannelError, stderr: bytes) -> StartError:
     if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
         return StartError(text, stderr)
     return StartError(f"{text} and said: {printable(reason.decode(errors='replace'))}")
+
+
+OF_CLIENTS = frozenset({"active_range_ids", "metadata", "read", "read_consume"})
+"""Clients find and read their records through these, so a pass without one would show nothing."""
+OPTIONAL_QUERIES = frozenset(op for op, it in WIRE_OPERATIONS.items() if it.is_query) - OF_CLIENTS
+OPTIONAL_READS = OPTIONAL_QUERIES.intersection(READS)
+"""A scenario shows a fix without these too, since clients' reads return the same records.
+
+Any other query may be the only step that shows one.
+"""
+
+
+def without_lacking_queries(
+    welcome: Welcome, scenario: Scenario
+) -> tuple[Scenario, tuple[str, ...]]:
+    """Return the part of a scenario that an adapter can play, and the call of each other step.
+
+    A scenario that also needs another missing call stays whole, because it cannot run anyway.
+
+    A query changes no state, so the other steps of a scenario or a search are a valid test without
+    it. For example, Malachi v0.30.0 has no `read_history`, and still plays every scenario that
+    calls it.
+    """
+    lacking = scenario.ops - welcome.ops
+    if not lacking or not lacking <= OPTIONAL_QUERIES:
+        return scenario, ()
+    kept, skipped = [], []
+    for step in scenario.steps:
+        if isinstance(step, BrokerCall) and step.op in lacking:
+            skipped.append(step.op)
+        else:
+            kept.append(step)
+    return replace(scenario, steps=tuple(kept)), tuple(skipped)
 
 
 def missing_features(welcome: Welcome, scenario: Scenario) -> str:

@@ -70,7 +70,6 @@ class AdapterSpec:
     """The release that `today` means. Unless the user names it, the adapter's version decides."""
 
     def __post_init__(self) -> None:
-        """Read the declared fixes for the release."""
         if self.release is not None:
             object.__setattr__(self, "fixed", self.fixed.on(self.release))
 

@@ -13,22 +13,28 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from malachi_model.checker.calls.calls import Mode
 from malachi_model.checker.calls.operations import OPERATIONS
 from malachi_model.checker.calls.serving_calls import WIRE_OPERATIONS
-from malachi_model.checker.conform.frontend.checking.changes import Change
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     BREAKDOWNS,
+    DIFFERENCES,
     FAILURES,
     CallMismatch,
     CauseKey,
+    Change,
     Outcome,
+    rule_id_of_state,
 )
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE
 from malachi_model.checker.conform.frontend.checking.variants import missing_repair
-from malachi_model.checker.conform.frontend.playing.bench import Bench, PlayResult, missing_features
-from malachi_model.checker.conform.frontend.playing.first_wrong_call import first_wrong_call
-from malachi_model.checker.conform.frontend.playing.lacking_queries import without_lacking_queries
+from malachi_model.checker.conform.frontend.playing.bench import (
+    Bench,
+    PlayResult,
+    missing_features,
+    without_lacking_queries,
+)
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
@@ -241,7 +247,6 @@ class Trial:
         return replace(mismatch, earlier=replace(first, replies=mismatch.replies))
 
     def _play(self, steps: tuple[Step, ...]) -> PlayResult:
-        """Play steps of this scenario at this trial's level."""
         played = self.bench.play(self.scenario, steps, self.level)
         self.ran.update(played.ran)
         return played
@@ -275,7 +280,6 @@ class Trial:
         )
 
     def _shrink(self, steps: tuple[Step, ...], mismatch: CallMismatch) -> tuple[Step, ...]:
-        """Shrink a failing run, if shrinking is on."""
         if not self.is_shrunk:
             return steps
         # A shorter run of a second change could turn out to show only the accepted one.
@@ -359,3 +363,52 @@ def shrink_scenario(
         return bool(other and (other.key, other.crash_kind) == (mismatch.key, mismatch.crash_kind))
 
     return StepShrinker(fails).shrink(scenario.steps[: mismatch.step + 1])
+
+
+def first_wrong_call(
+    bench: Bench, scenario: Scenario, steps: tuple[Step, ...]
+) -> CallMismatch | None:
+    """Return the first wrong request, reply or state that the adapter can show in these steps.
+
+    For example, `put_cache` forgets a topic and replies `ok`. At L1 the run fails three calls
+    later, in a query that is correct. So the failing run is played again, with all that the adapter
+    can show.
+    """
+    welcome = bench.welcome()
+    # An adapter that shows no state still shows its view, as the reply to `metadata`.
+    asks_for_views = welcome.level != "L3" and "metadata" in welcome.ops
+    watched: list[tuple[int, Step]] = []
+    for index, step in enumerate(steps):
+        watched.append((index, step))
+        if (
+            asks_for_views
+            and isinstance(step, BrokerCall)
+            and not WIRE_OPERATIONS[step.op].is_query
+        ):
+            watched.append((index, BrokerCall(step.broker, "metadata")))
+    first = bench.play(
+        scenario, tuple(step for _, step in watched), max(welcome.level, "L2")
+    ).mismatch
+    if first is None or first.outcome not in DIFFERENCES:
+        return None
+    index, played = watched[first.step]
+    step = steps[index]
+    if played is not step and isinstance(step, BrokerCall):
+        first = _as_wrong_view(first, step.op, scenario.backend.mode)
+    return replace(first, step=index)
+
+
+def _as_wrong_view(mismatch: CallMismatch, op: str, mode: Mode) -> CallMismatch:
+    """Turn a wrong reply to `metadata` into a wrong state after the call `op` before it."""
+    places = tuple(
+        place._replace(path=place.path.replace("reply", "state.view", 1))
+        for place in mismatch.places
+    )
+    return replace(
+        mismatch,
+        outcome="fail/state",
+        op=op,
+        text="leaves a view that is not allowed, as `metadata` shows it",
+        rule_id=rule_id_of_state(op, "state.view", mode),
+        places=places,
+    )

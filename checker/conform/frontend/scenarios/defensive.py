@@ -49,7 +49,6 @@ def _realistic_step(step: Step) -> Step | None:
 
 
 def _lacks_replicas(value: Any) -> bool:  # noqa: ANN401 # a command or a segment
-    """Return whether a command or a segment has an empty replica set."""
     return getattr(value, "replica_set", None) == ()
 
 

@@ -49,7 +49,6 @@ def selected_walk(name: str) -> Scenario:
 
 @cache
 def _shipped_lines() -> Mapping[str, list[str]]:
-    """Return the lines of each walk in the shipped files, by the walk's id."""
     folder = files("malachi_model.checker.generated")
     text = "".join(folder.joinpath(name).read_text("utf-8") for name in (FILE, PORTING_FILE))
     found: dict[str, list[str]] = {}
@@ -70,7 +69,6 @@ def decode_walk(lines: Iterable[Line]) -> Scenario:
 
 
 def _decode_step(line: Line) -> Step:
-    """Convert a line to a call of the frontend, or to a step from outside."""
     op = line["call"]
     if op in BY_OTHERS:
         return OuterEvent(op, read_args(CALLS[op].arguments, line["args"]))

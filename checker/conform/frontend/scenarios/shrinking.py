@@ -62,7 +62,6 @@ class StepShrinker[Item]:
         return steps
 
     def _try_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...] | None:
-        """Return the steps if they are not empty and still fail, and otherwise None."""
         return steps if steps and self.still_fails(steps) else None
 
     def _simplify_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:

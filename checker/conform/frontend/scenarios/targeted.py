@@ -98,7 +98,7 @@ def steps_of(written: Iterable[Any]) -> Iterator[Step]:
 def _call(op: str, given: dict[str, Any]) -> Step:
     if op in BY_OTHERS:
         return OuterEvent(op, read_args(machine.CALLS[op].arguments, given))
-    args = {
+    args: dict[str, Any] = {
         name: _view(given.get(name)) if kind is View else codec_for(kind).decode(given[name], name)
         for name, kind in (CALLS.get(op) or SERVING_CALLS[op]).arguments.items()
     }

@@ -109,7 +109,6 @@ def with_view_defect(fault: Function, effects: Effects) -> Effects:
     """Wrap `effects` so that a defect decides which view the frontend has after a command."""
 
     def command(view: View, request: Command) -> tuple[View, replies.CommandReply]:
-        """Send a command, and let the defect choose the view that the frontend keeps."""
         newest, reply = effects.command(view, request)
         # The lambda stands for the correct function, which keeps the newest view.
         return fault(lambda newest, *_: newest, newest, view, request, reply), reply
@@ -121,7 +120,6 @@ def with_append_defect(fault: Function, effects: Effects) -> Effects:
     """Wrap `effects` so that a defect can turn a successful append into a failure."""
 
     def replicate(dispatch: Dispatch) -> replies.ReplicateReply:
-        """Append a batch, and report a failure if the defect rejects the answer."""
         reply = effects.replicate(dispatch)
         if not isinstance(reply, replies.Appended):
             return reply
@@ -175,7 +173,6 @@ def replay_with_defect(
     tell = [effects.command] if "tell" in signature(fault).parameters else []
 
     def replay(original: Function, seen: Frontend, commands: object) -> object:
-        """Replay the commands with the defective function."""
         return fault(original, seen, commands, *tell)
 
     return CALLS["replay_journal"].run_with(replay, frontend, args, effects)
@@ -226,7 +223,6 @@ def stall_before_empty(call: Run) -> Run:
     """[RDG-5] Wrap a read so that it returns nothing in a gap before an empty segment."""
 
     def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Read, but return nothing in a gap before an empty segment."""
         start = read_start_position(frontend, args)
         if start is None or not is_gap_before_empty_segment(frontend, *start):
             return call(frontend, args, effects)
@@ -264,7 +260,6 @@ def hide_unknown_loss(call: Run) -> Run:
     """
 
     def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Read, and drop the skips of unknown size from the page."""
         frontend, page = call(frontend, args, effects)
         if isinstance(page, Page):
             known = tuple(each for each in page.skips if each.offsets is not None)
@@ -278,7 +273,6 @@ def crash_without_replicas(call: Run) -> Run:
     """[RDG-36, PRD-30] Make a call crash on a segment whose replica set is empty."""
 
     def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Make the call, and crash where it would answer `NoReplicas`."""
         frontend, reply = call(frontend, args, effects)
         if reply == replies.NoReplicas():
             raise CrashError("error", "argument error: hd([])")

@@ -98,7 +98,6 @@ class HarnessEffects(environment.Environment):
         return Performed(self.backend, answer, view)
 
     def _send_request(self, kind: str, args: Term) -> Term:
-        """Send an effect to the harness, and return the value of its answer."""
         self._count += 1
         asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
         return self._ask(asked | {"args": args})["value"]
@@ -178,7 +177,6 @@ class ReferenceAdapter:
             self.refreshes[name] = self.refreshes.get(source, Refresh())
 
     def _handle_call(self, message: Message, effect: AnswerFun) -> Message:
-        """Execute a `call` message on a frontend, and return the reply or the crash."""
         operation = self.operations[text(message["op"], "op")]
         name = text(message["broker"], "broker")
         args = operation.decode(message["args"])
@@ -208,7 +206,6 @@ class ReferenceAdapter:
         return answer
 
     def _welcome(self) -> Message:
-        """Return the `welcome` message, with the calls and capabilities of this adapter."""
         return {
             "type": "welcome",
             "protocol": messages.PROTOCOL,
@@ -292,7 +289,6 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
     """Pass each JSON line of `incoming` to the adapter and write its reply, until `bye` or EOF."""
 
     def ask(effect: Message) -> Message:
-        """Send an effect to the harness, and read its answer."""
         terms.send_json_line(outgoing, effect)
         return terms.parse_json_line(incoming.readline())
 
