@@ -218,8 +218,9 @@ class Checkout:
         return own or shared
 
     def hashes_behind(self, calls: Iterable[tuple[str, str]]) -> dict[str, str]:
-        """Return the hash of each such function, given calls with the rules that they break."""
+        """Return the hashes of both kinds, given some calls with the rules that they break."""
         names = {name for call in calls for name in self.changed_behind(*call)}
+        names.update(name for place in SHARED for name in self.source.changed(place, self.release))
         return {name: found for name in sorted(names) if (found := self.source.hash_of(name))}
 
 

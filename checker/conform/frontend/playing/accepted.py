@@ -5,7 +5,8 @@ scenarios must then differ from the reference in exactly these calls. Any other 
 random one, may differ with one of the entry's symptoms.
 
 Our scenarios were written for a release, and may miss what a second change does to new code. So in
-a checkout of Malachi, an entry also has a hash of each changed function behind its calls.
+a checkout of Malachi, an entry also has a hash of each changed function behind its calls, unless
+an earlier entry has that.
 
     [[accepted]]
     against = "v0.28.3 at L3"
@@ -142,10 +143,12 @@ class Acceptance:
         by_entry = grouped((self._entry_for(it), it) for it in sightings)
         new = by_entry.pop(None, [])
         old = sorted((at, some) for at, some in by_entry.items() if at is not None)
-        return [
-            *(self._found(some, self.entries[at]) for at, some in old),
-            *(self._found(some, None) for some in _by_cause(new)),
-        ]
+        groups = [*old, *((None, some) for some in _by_cause(new))]
+        found: list[FoundChange] = []
+        for at, some in groups:
+            recorded = {name for it in found for name in it.entry.functions}
+            found.append(self._found(some, None if at is None else self.entries[at], recorded))
+        return found
 
     def edited_again(self, found: FoundChange) -> list[str]:
         """Return the functions of an entry that the checkout has changed since it was accepted."""
@@ -164,7 +167,9 @@ class Acceptance:
                 return at
         return None
 
-    def _found(self, sightings: list[Sighting], earlier: AcceptedChange | None) -> FoundChange:
+    def _found(
+        self, sightings: list[Sighting], earlier: AcceptedChange | None, recorded: set[str]
+    ) -> FoundChange:
         symptoms = frozenset(it.change.mismatch.symptom for it in sightings)
         pinned = (it for it in sightings if is_pinned(it.scenario))
         scenarios = grouped((it.scenario.id, it.change.fingerprint) for it in pinned)
@@ -172,7 +177,8 @@ class Acceptance:
             sightings, key=lambda it: (it.scenario.id.startswith("walk-"), it.change.mismatch.step)
         )
         calls = {(it.change.mismatch.op, it.change.mismatch.rule_id) for it in sightings}
-        functions = self.checkout.hashes_behind(calls) if self.checkout else {}
+        hashes = self.checkout.hashes_behind(calls) if self.checkout else {}
+        functions = {name: it for name, it in hashes.items() if name not in recorded}
         reason = earlier.reason if earlier else UNSAID
         entry = AcceptedChange(self.against, reason, symptoms, scenarios, functions)
         return FoundChange(entry, ordered, earlier)
