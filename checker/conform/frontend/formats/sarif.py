@@ -65,14 +65,14 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 
 def sarif_report(summary: Summary, conclusion: Conclusion) -> str:
     """Return the SARIF report of a run as JSON text, with at most `MOST` causes of failure."""
-    findings = list(_findings(summary))
-    rules = sorted({finding.rule_id for finding in findings})
+    alerts = list(_alerts(summary))
+    rules = sorted({alert.rule_id for alert in alerts})
     described = [sarif_rule(name) for name in rules]
     driver = {"name": "malachi-model", "version": version("malachi-model"), "rules": described}
     run = {
         "tool": {"driver": driver},
         "invocations": [sarif_invocation(summary, conclusion)],
-        "results": [sarif_result(finding, rules) for finding in findings],
+        "results": [sarif_result(alert, rules) for alert in alerts],
         "properties": {
             "implementation": summary.implementation,
             "claim": summary.claim,
@@ -129,17 +129,17 @@ def sarif_rule(name: str) -> dict[str, object]:
     }
 
 
-class Finding(NamedTuple):
+class Alert(NamedTuple):
     """What becomes one entry of SARIF's `results`."""
 
     rule_id: str
     text: str
     identity: str
-    """What is the same for this finding in a later run."""
+    """What is the same for this alert in a later run."""
     location: dict[str, object]
 
 
-def _findings(summary: Summary) -> Iterator[Finding]:
+def _alerts(summary: Summary) -> Iterator[Alert]:
     """Each is located at its smallest scenario, or else at the configuration or the adapter."""
 
     def located(kind: str, name: str, path: Path | None = None) -> dict[str, object]:
@@ -148,24 +148,24 @@ def _findings(summary: Summary) -> Iterator[Finding]:
 
     if harm := summary.search.violation:
         lines = [f"{harm.name}: {harm.reason}.", *summary.search.report_lines(is_verbose=False)]
-        yield Finding(HARM, "\n".join(lines), harm.reason, located("budget", harm.name))
+        yield Alert(HARM, "\n".join(lines), harm.reason, located("budget", harm.name))
     for group in summary.causes[:MOST]:
         scenario = group.first.weighed.result.scenario
         place = located("scenario", scenario.id, scenario.path)
-        yield Finding(rule_id_of(group), cause_message(group, summary), group.title, place)
+        yield Alert(rule_id_of(group), cause_message(group, summary), group.title, place)
     if untested := "; ".join(untested_lines(summary)):
-        yield Finding(NOT_TESTED, untested, NOT_TESTED, physical_location(summary.files))
+        yield Alert(NOT_TESTED, untested, NOT_TESTED, physical_location(summary.files))
 
 
-def sarif_result(finding: Finding, rules: list[str]) -> dict[str, object]:
+def sarif_result(alert: Alert, rules: list[str]) -> dict[str, object]:
     """Return an entry of SARIF's `results`."""
     return {
-        "ruleId": finding.rule_id,
-        "ruleIndex": rules.index(finding.rule_id),
-        "level": "warning" if finding.identity == NOT_TESTED else "error",
-        "message": message(finding.text),
-        **({"locations": [finding.location]} if finding.location else {}),
-        "partialFingerprints": fingerprints(finding.identity),
+        "ruleId": alert.rule_id,
+        "ruleIndex": rules.index(alert.rule_id),
+        "level": "warning" if alert.identity == NOT_TESTED else "error",
+        "message": message(alert.text),
+        **({"locations": [alert.location]} if alert.location else {}),
+        "partialFingerprints": fingerprints(alert.identity),
     }
 
 
