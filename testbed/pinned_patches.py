@@ -41,6 +41,8 @@ REVISION_AT = {
     "c938da26": 4,
     "f7eb8e75": 4,
 }
+WIRING = ("reference/machine/", "reference/variants.py")
+"""These only call and combine the rules. They change with the checker, so they are today's."""
 TERMS = "extensions/target/model/invariants/terms.py"
 Rules = Mapping[str, str]
 """The text of each module, by its path in `reference`."""
@@ -91,13 +93,14 @@ def commit_of(patch: Path) -> str | None:
 
 
 def rules_at(commit: str) -> Rules:
-    """Return the rules of a commit, without its machine. Raises PatchError."""
+    """Return the rules of a commit, without the parts in `WIRING`. Raises PatchError."""
     path = BASES / f"{commit}.zip"
     if not path.is_file():
         command = f"git archive -o {path.relative_to(ROOT)} {commit} reference"
         raise PatchError(f"the rules of {commit} are not stored: run `{command}`")
     with ZipFile(path) as archive:
-        names = (it for it in archive.namelist() if it.endswith(".py") and "/machine/" not in it)
+        names = (it for it in archive.namelist() if it.endswith(".py"))
+        names = (it for it in names if not it.startswith(WIRING))
         return {name.removeprefix("reference/"): archive.read(name).decode() for name in names}
 
 

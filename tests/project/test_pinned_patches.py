@@ -10,7 +10,15 @@ import pytest
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.record_format import decode_record
 from testbed.checkouts import ROOT, Checkout
-from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
+from testbed.pinned_patches import (
+    BASES,
+    REVISION_AT,
+    PatchError,
+    commit_of,
+    patched,
+    rules_at,
+    with_additions,
+)
 from testbed.stored_edits import TABLE, listed_edits
 
 EXAMPLES = ("idempotent_producers", "long_polls", "new_request", "contract_edits", "own_fixes")
@@ -69,6 +77,19 @@ def test_the_edit_is_just_the_patch_even_if_todays_role_is_rewritten(tmp_path):
     assert "LATER = 1\n" in edited
     assert (copy.root / STORE).read_text("utf-8") == "LATER = 1\n"
     assert (copy.root / RECORD).read_bytes() == record
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("f7eb8e75")
+@pytest.mark.parametrize("commit", REVISION_AT)
+def test_the_checker_searches_the_newest_release_on_the_rules_of_a_commit(commit, tmp_path):
+    edits = [it for it in listed_edits() if commit_of(it.patch) == commit]
+    copy = Checkout(tmp_path)
+
+    with max(edits, key=lambda it: it.is_of_target).applied_to(copy):
+        done = copy.run("check", "machine:produce=1,callers=today")
+
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_old_rules_get_what_was_added_since_and_keep_their_own_code():
