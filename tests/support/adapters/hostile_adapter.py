@@ -84,8 +84,8 @@ def half_a_line_and_leave() -> None:
 
 def silence() -> None:
     """Never reply to the first call."""
-    greeted()
-    time.sleep(60)
+    if greeted()["type"] != "bye":
+        time.sleep(60)
 
 
 def flood() -> None:
