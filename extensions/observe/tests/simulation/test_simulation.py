@@ -11,7 +11,7 @@ import pytest
 
 from extensions.observe.tests.support.more_brokers import ONE_TOO_FAR
 from malachi_model.checker.calls.operations import OPERATIONS, with_rules
-from malachi_model.checker.conform.frontend.checking.session import KEY
+from malachi_model.checker.conform.frontend.checking.oracles import KEY
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
 from malachi_model.checker.conform.frontend.playing.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
