@@ -79,7 +79,7 @@ def forgotten_fence(seen: Evidence) -> bool:
     for removal, segment in seen.removals():
         primary = seen.first_primary(segment)
         stored = {
-            value
+            (other.id, value)
             for time, other in seen.audited()
             if time >= removal.time
             for copy in other.copies.values()
@@ -87,7 +87,10 @@ def forgotten_fence(seen: Evidence) -> bool:
         }
         for record in seen.history.records.values():
             is_late = record.acknowledged_by == primary and record.acknowledged_at >= removal.time
-            if is_late and record.value not in stored and record.acknowledged == seen.place:
+            # A segment that takes the same id later finds the record in the old files.
+            listed = seen.listed_at(record.acknowledged_at)
+            is_stored = any((it.id, record.value) in stored for it in listed)
+            if is_late and not is_stored and record.acknowledged == seen.place:
                 return True
     return False
 
@@ -245,6 +248,11 @@ def counter_off_edge(seen: Evidence) -> bool:
     if any(time < max(sealed_at, default=0) for time in refused_at & broken_at):
         return True
     ends = {segment.id: segment.end or 0 for _, segment in seen.seals()}
+    # With group commit, a probe also counts the records that are on no disk yet.
+    probes = [it["text"] for it in seen.messages("durable_end.reply") if it["node"] == own]
+    probed = max((int(it) for it in probes if it.isdecimal()), default=0)
+    if seen.has_group_commit and probed > max(ends.values(), default=probed):
+        return True
     return any(
         segment.id in ends and segment.end_at(node) > ends[segment.id]
         for _, segment in seen.audited()
@@ -500,8 +508,11 @@ def unheard_split(seen: Evidence) -> bool:
 @cause
 def unprobed_range(seen: Evidence) -> bool:
     """A broker that has started without the topic serves nothing of its active segment."""
-    page = seen.page
-    if seen.violation.invariant != "own_writes_are_served" or page is None:
+    page, violation = seen.page, seen.violation
+    if (violation.invariant, violation.error) == (FAILED_READ, "invalid_position"):
+        has_active = any(it.end is None for it in violation.view)
+        return has_active and seen.has_started_blind(violation.node)
+    if violation.invariant != "own_writes_are_served" or page is None:
         return False
     starts = [it.start for it in page.view if it.end is None]
     return page.ends.get(page.range) in {0, *starts} and seen.has_started_blind(page.node)
@@ -555,13 +566,19 @@ def stale_replay(seen: Evidence) -> bool:
 
 @cause
 def damaged_head(seen: Evidence) -> bool:
-    """A primary answers an empty page at a damaged record of a segment that it takes for active."""
+    """A node answers an empty page at a damaged record, of which it asks for no other copy."""
     page, place = seen.page, seen.place
     if seen.violation.invariant not in HIDDEN or page is None or page.error or place is None:
         return False
     damages = {("damage", page.node), ("damage-active", page.node)}
-    active = {it.id for it in page.view if it.end is None and it.covers(place)}
+    # It reads a sealed segment from any replica to which it is connected.
+    alone = {
+        it.id
+        for it in page.view
+        if it.covers(place)
+        and (it.end is None or seen.nodes_apart_from(page.node) >= {*it.replicas} - {page.node})
+    }
     return any(move[:2] in damages for _, move in seen.history.moves) and any(
-        segment.id in active and segment.end_at(page.node) <= place.offset
+        segment.id in alone and segment.end_at(page.node) <= place.offset
         for segment in seen.violation.audit
     )

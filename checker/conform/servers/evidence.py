@@ -78,6 +78,34 @@ class Evidence:
         times += (event["time"] for event in boots[1:])
         return [time for time in times if time <= self.violation.time]
 
+    def nodes_apart_from(self, node: str) -> set[str]:
+        """Return the nodes that are down, or cut off from a node."""
+        down, cut = set[str](), set[str]()
+        for time, move in self.history.moves:
+            match move if time <= self.violation.time else ():
+                case "crash" | "blackout", str(other):
+                    down.add(other)
+                case "start" | "restart" | "wipe", str(other):
+                    down.discard(other)
+                case ("outage",):
+                    down.clear()
+                case "isolate", str(other):
+                    cut.update(self.history.setup.names if other == node else [other])
+                case "cut", str(one), str(other) if node in {one, other}:
+                    cut.update((one, other))
+                case ("mend",):
+                    cut.clear()
+                case _:
+                    pass
+        rest = (it["time"] for it in self.history.events if it["kind"] == "rest")
+        return set() if any(time < self.violation.time for time in rest) else down | cut
+
+    def listed_at(self, time: int) -> list[Segment]:
+        """Return the segments that the control plane has listed at any moment of a millisecond."""
+        earlier = [it for it in self.history.commands if it.time < time][-1:]
+        then = (it for it in self.history.commands if it.time == time)
+        return [segment for command in (*earlier, *then) for segment in command.audit]
+
     def brokers_with_an_old_ring(self) -> set[str]:
         """Return the nodes that began to boot before the topic moved, and their broker after."""
         moved_at = [it.time for it in self.commands() if it.name == "extract_topic"]
@@ -91,7 +119,7 @@ class Evidence:
                 found.add(node)
         return found
 
-    def has_started_blind(self, node: str) -> bool:
+    def has_started_blind(self, node: str | None) -> bool:
         """Return whether a node's broker has restarted, and could not read the topic's vnode."""
         answered = [it["time"] for it in self.messages("query.reply") if it["node"] == node]
         is_unanswered = any(it not in answered for it in sorted(self.restarts(node, "broker"))[-1:])

@@ -157,6 +157,8 @@ def past_the_seal_at(node):
     return violation("delivered_is_final", record=record(2, 1), pages=(page,))
 
 
+SEALED_PAGE = Page(99, "n1", 0, (), None, (segment(length=2),), {0: 2})
+SHORT_AND_SEALED = replace(SHORT_AT_N1, pages=(SEALED_PAGE,))
 TWO_SEALS = [seal(SEALED), seal(segment(number=1, start=1, length=1))]
 CASES = {
     "an unseen seal raises the horizon": (past_the_seal_at("n1"), TWO_SEALS, ["partial-view"]),
@@ -168,6 +170,18 @@ CASES = {
     "the split has sealed nothing": (UNSPLIT, MISSED, []),
     "damage before the seal is known": (SHORT_AT_N1, ["damage n1 2"], ["damaged-head"]),
     "damage at another node": (SHORT_AT_N1, ["damage n2 2"], []),
+    "damage at a node that is alone": (
+        SHORT_AND_SEALED,
+        ["damage n1 2", "cut n1 n2", "crash n3"],
+        ["damaged-head"],
+    ),
+    "a replica is within reach": (SHORT_AND_SEALED, ["damage n1 2", "cut n1 n2", "cut n2 n3"], []),
+    "a replica is back": (
+        SHORT_AND_SEALED,
+        ["damage n1 2", "crash n2", "crash n3", "start n3"],
+        [],
+    ),
+    "the links are mended": (SHORT_AND_SEALED, ["damage n1 2", "isolate n1", "mend"], []),
     "an unheard move": (LONG_FORGOTTEN, [FENCE, MOVED, RING, REST], ["unheard-split"]),
     "a new ring with the split still pending": (
         LONG_FORGOTTEN,
@@ -315,6 +329,42 @@ def test_an_empty_page_needs_a_start_without_the_vnode(vnodes, horizon, happenin
         causes_of(replace(hidden(horizon), invariant="own_writes_are_served"), history) == expected
     )
     assert causes_of(hidden(horizon), history) == []
+
+
+@pytest.mark.parametrize(("node", "expected"), [("n1", ["unprobed-range"]), ("n2", [])])
+def test_a_refused_position_needs_a_start_without_the_vnode(node, expected):
+    history = history_of(f"kill {node} broker")
+    history.setup = Setup(settings={"log_vnodes": 2})
+
+    assert causes_of(replace(refused(segment()), node="n1"), history) == expected
+
+
+@pytest.mark.parametrize(
+    ("has_group_commit", "node", "end", "expected"),
+    [
+        (True, "n2", "2", ["counter-off-edge"]),
+        (True, "n2", "1", []),
+        (True, "n1", "2", []),
+        (False, "n2", "2", []),
+    ],
+)
+def test_a_probe_explains_a_counter_only_past_the_seal(has_group_commit, node, end, expected):
+    history = history_of(message("durable_end.reply", "n3", node) | {"text": end}, seal(SEALED))
+    history.setup = Setup(settings={"replication_group_commit": has_group_commit})
+
+    assert causes_of(unwritable("segment_overlap"), history) == expected
+
+
+@pytest.mark.parametrize(("opened_at", "expected"), [(2, False), (4, True)])
+def test_a_late_record_is_forgotten_unless_its_segment_was_listed_again(opened_at, expected):
+    late = replace(record(2, 1), acknowledged_at=3)
+    happenings = [*EXPIRY, None, None, None, segment(2, 2, 2)]
+    happenings[opened_at] = opening(segment())
+    history = history_of(*happenings, records={late.value: late})
+
+    causes = causes_of(violation("consumer_catches_up", record=late), history)
+
+    assert ("forgotten-fence" in causes) == expected
 
 
 def test_a_known_crash_does_not_hide_that_of_another_server():
