@@ -67,9 +67,9 @@ format: $(READY) ## let ruff write the layout
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-bench: $(READY) ## time replay and search, then race FenceCore against TLC, SPIN, Rumur and others
+bench: $(READY) ## time replay and search, then race a small budget against TLC
 	$(BIN)/python -m bench.speed.replay_and_search
-	$(BIN)/python -m bench.peers.race $(RACE)
+	$(BIN)/python -m bench.peers.machine --race machine-repaired:produce=2,roll=1
 
 clean: ## remove what setup and the tools made
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis build dist

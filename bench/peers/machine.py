@@ -22,13 +22,14 @@ from typing import NamedTuple
 
 from bench.arguments import new_parser
 from bench.peers import tlc
-from bench.peers.figures import Counts
 from bench.peers.measuring import FailedError, Run, run
-from bench.peers.workshop import HERE, ROOT, MissingError, Workshop
+from bench.peers.tlc import Counts
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
 from testbed.checkouts import COMMAND
 
+HERE = Path(__file__).parent
+ROOT = HERE.parent.parent
 BUDGETS = (
     "machine-repaired:produce=2,roll=1",
     "machine-repaired:produce=1,split=1,merge=1,expire=1,consume=1",
@@ -53,7 +54,6 @@ INIT Init
 NEXT Next
 INVARIANTS Always AtRest
 """
-LIMIT = 3600
 
 
 class Broken(NamedTuple):
@@ -101,16 +101,16 @@ def tlc_files(budget: str) -> dict[str, str]:
     }
 
 
-def by_tlc(budget: str, workshop: Workshop, *, is_race: bool) -> Search:
+def by_tlc(budget: str, folder: Path, *, is_race: bool) -> Search:
     """Search a budget with TLC. Only with one worker are its counterexamples the shortest."""
-    files, folder = tlc_files(budget), workshop.folder("machine")
+    files = tlc_files(budget)
     files["Run.cfg"] += "SYMMETRY Symmetry\n" if is_race else ""
     for name, text in files.items():
         (folder / name).write_text(text, "utf-8")
     for name in ("Machine.tla", "Rules.tla"):
         shutil.copy(HERE / name, folder)
-    command = tlc.command(workshop, folder, "Run", cores() if is_race else 1)
-    cost = run(command, folder, LIMIT, codes=(0, tlc.VIOLATED))
+    command = tlc.command(folder, "Run", cores() if is_race else 1)
+    cost = run(command, folder, codes=(0, tlc.VIOLATED))
     version = re.findall(r"TLC2 Version (\S+)", cost.output)[0]
     if not (violated := re.search(r"Invariant (\w+) is violated", cost.output)):
         return Search(f"TLC {version}", tlc.counts(cost.output), cost)
@@ -121,8 +121,8 @@ def by_tlc(budget: str, workshop: Workshop, *, is_race: bool) -> Search:
 def by_us(budget: str, folder: Path, *, is_race: bool) -> Search:
     """Search a budget with malachi-model."""
     command = (*COMMAND, "check", budget, "--no-cache", "--format", "json")
-    cost = run(command, folder, LIMIT, {"MALACHI_MODEL_NO_PROGRESS": "1"}, codes=(0, 1))
-    (scope,) = json.loads(cost.output[cost.output.index("{") :])["scopes"]
+    cost = run(command, folder, codes=(0, 1))
+    (scope,) = json.loads(cost.output)["scopes"]
     if scope["verdict"] == "broken":
         return Search("malachi-model", Broken(len(scope["trace"]["steps"])), cost)
     stored = re.search(r"with symmetry: ([\d,]+) stored", " ".join(scope["notes"]))
@@ -132,10 +132,10 @@ def by_us(budget: str, folder: Path, *, is_race: bool) -> Search:
     return Search("malachi-model", Counts(states, scope["transitions"], scope["depth"]), cost)
 
 
-def compare(budget: str, workshop: Workshop, *, is_race: bool = False) -> bool:
+def compare(budget: str, folder: Path, *, is_race: bool = False) -> bool:
     """Print what both checkers find in a budget, and return whether they agree."""
-    theirs = by_tlc(budget, workshop, is_race=is_race)
-    ours = by_us(budget, workshop.root, is_race=is_race)
+    theirs = by_tlc(budget, folder, is_race=is_race)
+    ours = by_us(budget, folder, is_race=is_race)
     found = [_summary(it.result, is_race=is_race) for it in (theirs, ours)]
     print(f"{budget}: {'equal' if found[0] == found[1] else 'DIFFERENT'}")
     for (checker, _, cost), text in zip((theirs, ours), found, strict=True):
@@ -166,12 +166,12 @@ def main() -> None:
         parser.error(str(error))
     if note := outdated_note():
         print(note)
-    with TemporaryDirectory() as folder:
-        workshop = Workshop(Path(folder), may_install=False)
+    with TemporaryDirectory() as name:
+        folder = Path(name)
         try:
-            by_us(BUDGETS[0], workshop.root, is_race=False)  # it compiles the loops
-            agreed = [compare(it, workshop, is_race=given.race) for it in given.budgets]
-        except (MissingError, FailedError) as error:
+            by_us(BUDGETS[0], folder, is_race=False)  # it compiles the loops
+            agreed = [compare(it, folder, is_race=given.race) for it in given.budgets]
+        except FailedError as error:
             parser.exit(2, f"{error}\n")
     sys.exit(not all(agreed))
 

@@ -1,12 +1,10 @@
 """The benchmarks still understand the stored bugs, and the reports of today's commands."""
 
-import sys
 from dataclasses import replace
 
 import pytest
 
 from bench.detection import edits, frontend_edits
-from bench.peers import ours, pythons
 from testbed.elixir import sources_of
 from testbed.stored_edits import DATA, edits_in
 
@@ -32,12 +30,3 @@ def test_the_runner_fails_if_a_patch_has_another_outcome_than_is_expected(capsys
         [replace(edit, expected=("passes",))], ["--only=batch-after-the-fences"]
     )
     assert "EXPECTED passes; FAIL" in capsys.readouterr().out
-
-
-def test_our_search_counts_in_a_race_that_is_too_small_for_some_rules(monkeypatch, capsys):
-    """With one frontend, two rules never fire. SPIN, Rumur and TLC find 50 states too."""
-    monkeypatch.setattr(sys, "argv", ["ours", "1", "1", "1"])
-
-    ours.main()
-
-    assert pythons.counts(capsys.readouterr().out).states == 50

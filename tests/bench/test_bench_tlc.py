@@ -1,42 +1,47 @@
 """TLC, given the machine in TLA+, finds what our search finds."""
 
 import shutil
+import sys
 
 import pytest
 
-from bench.peers import machine
-from bench.peers.workshop import Workshop
+from bench.peers import machine, tlc
+from bench.peers.measuring import FailedError, run
 
 needs_java = pytest.mark.skipif(not shutil.which("java"), reason="no Java: see .ci/tools")
+OUTPUT = """Model checking completed. No error has been found.
+119,515 states generated, 23,867 distinct states found, {left} states left on queue.
+The depth of the complete state graph search is 27.
+"""
 
 
 @pytest.fixture(scope="module")
-def workshop(tmp_path_factory):
-    return Workshop(tmp_path_factory.mktemp("tlc"), may_install=False)
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("tlc")
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @needs_java
 @pytest.mark.parametrize("budget", machine.BUDGETS)
-def test_tlc_finds_the_same(workshop, budget):
-    assert machine.compare(budget, workshop), machine.outdated_note()
+def test_tlc_finds_the_same(folder, budget):
+    assert machine.compare(budget, folder), machine.outdated_note()
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @needs_java
-def test_tlc_with_symmetry_counts_the_states_that_we_store(workshop):
-    assert machine.compare(machine.BUDGETS[0], workshop, is_race=True), machine.outdated_note()
+def test_tlc_with_symmetry_counts_the_states_that_we_store(folder):
+    assert machine.compare(machine.BUDGETS[0], folder, is_race=True), machine.outdated_note()
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @needs_java
-def test_a_specification_of_another_protocol_is_different(workshop, monkeypatch, capsys):
+def test_a_specification_of_another_protocol_is_different(folder, monkeypatch, capsys):
     monkeypatch.setitem(machine.IS_REPAIRED, "machine", "TRUE")
 
-    assert not machine.compare("machine:produce=1,roll=1", workshop)
+    assert not machine.compare("machine:produce=1,roll=1", folder)
     assert "DIFFERENT" in capsys.readouterr().out
 
 
@@ -68,3 +73,17 @@ def test_only_a_change_of_code_outdates_the_specification(monkeypatch, tmp_path)
 def test_a_budget_that_the_specification_lacks_is_refused(budget):
     with pytest.raises(ValueError, match=r"Machine\.tla lacks"):
         machine.tlc_files(budget)
+
+
+def test_the_counts_of_tlc_leave_the_initial_state_out_of_transitions_and_depth():
+    assert tlc.counts(OUTPUT.format(left=0)) == (23_867, 119_514, 26)
+
+
+def test_a_search_of_tlc_that_left_states_is_refused():
+    with pytest.raises(FailedError):
+        tlc.counts(OUTPUT.format(left=7))
+
+
+def test_a_run_that_fails_says_what_it_printed(tmp_path):
+    with pytest.raises(FailedError, match="out of luck"):
+        run((sys.executable, "-c", "raise SystemExit('out of luck')"), tmp_path)

@@ -1,6 +1,6 @@
 """FenceCore, the small benchmark model of fencing, has its known state counts.
 
-Its size is (frontends, segments, batches of each frontend).
+Its size is (frontends, segments, batches of each frontend). TLC, SPIN and Rumur gave these counts.
 """
 
 from dataclasses import replace
