@@ -57,9 +57,9 @@ defmodule Conform.Effects do
 
   def command_fun(%{wire: nil} = effects) do
     fn view, topic, command ->
-      Write.command(Binding.plain_command(command))
+      [carried] = Given.commands([read_back(Write.command(Binding.plain_command(command)))])
       {next, reply} = call(:command, [view, topic, command])
-      check_refusal(next, topic, command)
+      check_refusal(next, topic, command, carried)
       noted(applied(effects, view, topic, command, noted(reply, effects)), effects)
     end
   end
@@ -83,13 +83,17 @@ defmodule Conform.Effects do
 
   # The checkout refuses most commands when they come twice. If that refusal does not survive the
   # way to the harness and back, the broker would be tested on replies that it no longer gets.
-  defp check_refusal(view, topic, command) do
+  # A refusal for an argument that the protocol does not carry replaces none of the harness's.
+  defp check_refusal(view, topic, command, carried) do
     with {_view, {:error, reason} = own} <- call(:command, [view, topic, command]),
-         plain = Given.answer(Json.read(IO.iodata_to_binary(Write.error(reason)))),
+         {_view, {:error, _reason}} <- call(:command, [view, topic, carried]),
+         plain = Given.answer(read_back(Write.error(reason))),
          false <- with_details(plain, fn -> view end, topic, command) == own do
       raise "`plain_refusal` and `own_refusal` do not translate #{inspect(reason, limit: 4)}"
     end
   end
+
+  defp read_back(written), do: Json.read(IO.iodata_to_binary(written))
 
   defp answered(view, topic, command, reply),
     do: {view, with_details(reply, fn -> view end, topic, command)}
