@@ -18,6 +18,7 @@ from tests.commands.test_every_command import (
     SCENARIO,
     SMALL,
     names_in,
+    write_a_run,
 )
 from tests.support.harness.installs import PLAIN, ROOT, environment, run_there, variables
 
@@ -98,13 +99,16 @@ def assert_refused(done, words):
 
 
 @pytest.mark.parametrize(("extra", "name"), CASES)
-def test_a_command_works_or_names_what_it_lacks(extra, name, there, tmp_path):
+def test_a_command_works_or_names_what_it_lacks(extra, name, there, tmp_path, monkeypatch):
     if name in REFUSED:
         line, words = REFUSED[name]
         assert_refused(there(extra, "malachi-model", *line.split()), words)
         return
     lines, expected = WORKING[name]
     (tmp_path / "known.toml").write_text(KNOWN)
+    if name == "judge":
+        monkeypatch.chdir(tmp_path)
+        write_a_run(monkeypatch)
     places = PLACES | {"PYTHON": "python"}
 
     for line in lines:
