@@ -14,6 +14,7 @@ from malachi_model.checker.check.reach import negation_of
 from malachi_model.checker.check.reach_search import judge_witness, result_of
 from malachi_model.checker.check.request import PAST_BUGS, Request
 from malachi_model.checker.check.run import judged
+from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.conform.frontend.formats.terminal import last_lines
 from malachi_model.checker.conform.frontend.results.summary import SearchResults
@@ -80,12 +81,12 @@ def _budgets_for(plan: Plan, experiment: Experiment) -> tuple[Selection, dict[st
 
 
 def search_for_conformance(
-    engine: AdapterSearch, selection: Selection, workers: int, config: Path | None
+    engine: AdapterSearch, selection: Selection, workers: int, config: Path | None, out: Path | None
 ) -> SearchResults:
     """Do the search of `conform run`. With `config`, a counterexample names its command."""
     request = Request(has_adapter=bool(config), workers=workers, config=config, form="json")
     with ExitStack() as resources:
-        plan = Plan(request, Searcher(request, resources))
+        plan = Plan(request, Searcher(request, resources), out=OutFolder(out) if out else None)
         results, conclusion = judged(with_frontend(plan, selection, lambda it: it, {}, engine))
     held = [it for it in results.done if all(isinstance(item, Passed) for item in it.items)]
     brief = [line for it in results.done if it not in held for line in it.lines]
@@ -145,22 +146,27 @@ class Frontend(Subject):
             self.last, audit = self.engine.search_in_share(budget, self.selection.shares, at)
         found, has_failed = self.last, isinstance(self.last.item, Failed)
         lines = [*reports.result_lines(found), *last_lines(found.stderr)]
+        machine = found.budget.scope.machine
+        can_be_saved = has_failed and not (machine and machine.experiment)
+        path = self._save(found, found.scope.name, is_violation=True) if can_be_saved else None
         if has_failed and self.plan.request.has_adapter:  # a program has no use for commands
-            lines += self._commands_for(found)
+            lines += self._commands_for(found, path)
         details = reports.Searched.of(found, audit)
         return Result([found.item], lines, has_failed, evidence=evidence, details=details)
 
-    def _commands_for(self, found: BudgetResult) -> list[str]:
-        """Save a failing run, and return the commands that show it again."""
+    def _commands_for(self, found: BudgetResult, path: str | None) -> list[str]:
+        """Return the commands that show a failing run again, also from its saved case."""
         request, budget = self.plan.request, found.budget
         words = ["--adapter", *found.scope.options]
         words += ["--config", str(request.config)] if request.config else []
         words += (word for name in request.without for word in ("--without", name))
-        words += [PAST_BUGS] if request.goes_past_bugs else []
-        name = MACHINE if budget.is_chosen else budget.argument
+        # With fixes, a budget that the user names excuses other harms than one that we choose.
+        needs_all = budget.is_chosen and bool(self.selection.setup.adapter.fixed)
+        excuses = budget.excused == "the reference's harms" and not needs_all
+        words += [PAST_BUGS] if request.goes_past_bugs or excuses else []
+        name = MACHINE if needs_all else budget.argument
         lines = [f"See it again: malachi-model check {shlex.join([name, *words])}"]
-        is_plain = not (budget.scope.machine and budget.scope.machine.experiment)
-        if is_plain and (path := self._save(found, found.scope.name, is_violation=True)):
+        if path:
             lines.append(f"Play only this run: malachi-model check {shlex.join([path, *words])}")
         return lines
 

@@ -18,7 +18,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.support.verdicts import Failed, Item, Untested
 from malachi_model.checker.support.wording import counted
 
-Search = Callable[[AdapterSearch, Selection, int, Path | None], SearchResults]
+Search = Callable[[AdapterSearch, Selection, int, Path | None, Path | None], SearchResults]
 """Takes a selection through the stages of `check`, and returns what it has found."""
 AFTER_A_DIFFERENCE = (
     "machine:produce=2,roll=1,fail_over=1",
@@ -39,9 +39,8 @@ def searched(asked: RunOptions, summary: Summary, search: Search) -> SearchResul
         if not engine.sends_digest(selection.budgets[0]):
             return asked.without_search("the adapter sends no digest")
         # `check --adapter` repeats a counterexample only if the configuration names this frontend.
-        found = search(
-            engine, selection, asked.jobs, asked.config if asked.is_as_configured else None
-        )
+        config = asked.config if asked.is_as_configured else None
+        found = search(engine, selection, asked.jobs, config, asked.reports.save)
     needs_all = asked.accept or bool(asked.adapter.fixed.own_ways)
     items = tuple(_in_this_verdict(item, needs_all=needs_all) for item in found.items)
     return found._replace(items=items, limits=limit_of_variations(items))

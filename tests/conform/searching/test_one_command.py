@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -98,6 +99,16 @@ def test_only_a_frontend_that_makes_our_calls_is_spared_the_large_budgets(
 
     has_large = "machine-roll:callers=today" in [it.scope.name for it in chosen.budgets]
     assert (has_large, not chosen.untested) == (is_whole, is_whole)
+
+
+@pytest.mark.parametrize("heading", ["See it again", "Play only this run"])
+def test_a_harm_comes_with_a_command_that_repeats_only_its_budget(conformed, capsys, heading):
+    _, said = conformed(["harmful"], "--out", "runs")
+    (words,) = map(shlex.split, re.findall(f"{heading}: malachi-model (.*)", said))
+
+    assert "machine" not in words
+    assert run(words) == Exit.BROKEN
+    assert "broken: acknowledged_is_durable" in capsys.readouterr().out
 
 
 def test_a_difference_comes_with_its_harm_in_each_report(conformed):
