@@ -217,7 +217,8 @@ def fixed_tasks(request: Request) -> list[Task]:
     """Return the runs that come before the random ones."""
     named = [(GIVEN, name, schedule) for name, schedule in request.schedules]
     if request.plays_stored and not named:
-        for stored in stored_schedules():
+        # A mistake that needs no fault then shows in a short run.
+        for stored in sorted(stored_schedules(), key=lambda it: len(it.schedule.moves)):
             named += [
                 (STORED, stored.name, stored.schedule),
                 (CONTROL, stored.name, stored.control),

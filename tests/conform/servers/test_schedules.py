@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.servers import drawing
 from malachi_model.checker.conform.servers.builds import find_build
-from malachi_model.checker.conform.servers.campaign import Request, random_task
+from malachi_model.checker.conform.servers.campaign import Request, fixed_tasks, random_task
 from malachi_model.checker.conform.servers.causes import CAUSES
 from malachi_model.checker.conform.servers.novelty import Novelty
 from malachi_model.checker.conform.servers.schedules import (
@@ -139,3 +139,11 @@ def test_every_third_random_run_varies_a_fixed_bug(tmp_path):
     varied = [it.keywords["schedule"] for it in plays if "schedule" in it.keywords]
     assert [schedule.setup.nodes for schedule in varied] == [4, 4]
     assert varied[0] != varied[1]
+
+
+def test_the_shortest_stored_schedules_are_played_first(tmp_path):
+    lengths = {it.name: len(it.schedule.moves) for it in stored_schedules()}
+
+    played = [lengths[task.name] for task in fixed_tasks(Request(checkout=tmp_path))]
+
+    assert played == sorted([*lengths.values()] * 2)
