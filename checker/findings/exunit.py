@@ -52,7 +52,10 @@ def write_exunit_tests(
         say("Each fails while its bug is there, and has a control that passes.")
     else:
         required = listed([bug.name for bug in tested if bug not in skipped]) or "none"
-        said = f"Because of `fixed`, only these run and have to pass: {required}."
+        said = (
+            "Your configuration skips the tests of open bugs, until you list them under `fixed`."
+            f" These run, and have to pass: {required}."
+        )
         say(fill(said, WIDTH, break_on_hyphens=False))
     say("They start whole nodes, for about a minute a bug, so a plain `mix test` leaves them out.")
     say(printable(f"Run them in the checkout: mix test {quote(str(folder))}"))
