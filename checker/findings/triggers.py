@@ -197,8 +197,12 @@ def horizon_wait(run: Played) -> bool:
 
 @trigger
 def counter_off_edge(run: Played) -> bool:
-    """A failover has cut off a record that only the primary had."""
-    return bool(run.cut_tails())
+    """A failover has cut off a primary's lone record, or a roll has lost its link before a seal."""
+    is_unsealed = any(
+        it.end is None and run.times_of("roll", node) and run.times_of("drop", node, "cp")
+        for node, it in run.segments_at("drop")
+    )
+    return is_unsealed or bool(run.cut_tails())
 
 
 @trigger
@@ -287,8 +291,12 @@ def lasting_partition(run: Played) -> bool:
 
 @trigger
 def damaged_head(run: Played) -> bool:
-    """The primary's copy of an active segment was damaged."""
-    return any(it.end is None and it.copies for it in run.primaries_at("damage-active"))
+    """The primary's copy of an active segment was damaged, or a copy at a node that is cut off."""
+    is_alone = any(
+        node in it.copies and run.times_of("isolate", node)
+        for node, it in run.segments_at("damage")
+    )
+    return is_alone or any(it.end is None and it.copies for it in run.primaries_at("damage-active"))
 
 
 # Splits
