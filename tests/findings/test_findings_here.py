@@ -5,6 +5,7 @@ CI has no Malachi, so most tests give the small log of `tests/conform/servers` a
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from dataclasses import replace
@@ -257,4 +258,7 @@ def test_on_malachi_each_place_is_a_function_in_its_file():
         found = find_place(name, place.atom, definitions)
         assert found.file == file_of(name), name
         assert int(name[-1]) in found.arities, name
-        assert -20 < place.line - found.line < 50, name
+        lines = Path(CHECKOUT, found.file).read_text("utf-8").splitlines()
+        between = "\n".join(lines[found.line : place.line])
+        assert place.line > found.line - 20, name
+        assert {*re.findall(r"(?m)^  defp? ([\w?!]+)", between)} <= {found.name}, name
