@@ -117,6 +117,20 @@ class Evidence:
             broker_at = max(self.restarts(node, "broker"), default=0)
             if any(node_at <= time <= broker_at for time in moved_at) and node_at < broker_at:
                 found.add(node)
+        return found | self._booting_at_a_new_ring(events) if moved_at else found
+
+    @staticmethod
+    def _booting_at_a_new_ring(events: list[Fields]) -> set[str]:
+        """Return the nodes during whose last boot the ring was written, even in one millisecond."""
+        booting, found = set[str](), set[str]()
+        for event in events:
+            if event["kind"] == "boot":
+                booting.add(event["node"])
+                found.discard(event["node"])
+            elif event["kind"] == "ready":
+                booting.discard(event["node"])
+            elif event["kind"] == "command" and event["name"] == "advance":
+                found |= booting
         return found
 
     def has_started_blind(self, node: str | None) -> bool:

@@ -367,6 +367,23 @@ def test_a_late_record_is_forgotten_unless_its_segment_was_listed_again(opened_a
     assert ("forgotten-fence" in causes) == expected
 
 
+@pytest.mark.parametrize(
+    ("kinds", "expected"),
+    [
+        ("boot command ready", ["boot-ring"]),
+        ("command boot ready", []),
+        ("boot ready command", []),
+        ("boot command ready boot ready", []),
+    ],
+)
+def test_within_a_millisecond_the_order_of_a_boot_and_a_new_ring_decides(kinds, expected):
+    history = history_of(MOVED, REST)
+    fields = {"time": 0, "node": "n2", "name": "advance"}
+    history.events += ({"kind": kind} | fields for kind in kinds.split())
+
+    assert causes_of(LONG_FORGOTTEN, history) == expected
+
+
 def test_a_known_crash_does_not_hide_that_of_another_server():
     assert CRASH.subject != replace(CRASH, server="Malachi.LogBroker").subject
 
