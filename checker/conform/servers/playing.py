@@ -28,6 +28,7 @@ from malachi_model.checker.conform.servers.schedules import (
     Move,
     Schedule,
     Setup,
+    scrub_round_ms,
 )
 from malachi_model.checker.conform.servers.vm import Fields, UndecidedError, Vm
 from malachi_model.reference.machine import invariants
@@ -377,7 +378,13 @@ class Run:
             self.cluster.ask("audit")
             return not short()
 
-        if short() and not self._eventually(is_healed):
+        def is_healed_by_a_scrub() -> bool:
+            if not any(move[0] == "damage" for _, move in self.history.moves):
+                return False
+            self.cluster.run(scrub_round_ms(self.history.setup, len(sealed)) + PASS_MS)
+            return is_healed()
+
+        if short() and not self._eventually(is_healed) and not is_healed_by_a_scrub():
             for segment, harm in short():
                 self._fail(judging.HEALING_RESTORES_COPIES, harm, segment=segment)
         for segment, harm in judging.unheld_segments(self.history):

@@ -8,6 +8,7 @@ part of a schedule is a schedule too, and shrinking is deletion.
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from math import ceil
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,6 +19,7 @@ from malachi_model.checker.support.wording import unknown
 
 FORMAT = "malachi-schedule/1"
 MOST_NODES = 5
+LONGEST_WAIT_MS = 3_600_000
 CONTROL_PLANE = "cp"
 """The node of the stand-in for Raft."""
 SERVERS = ("broker", "store", "membership", "healer", "retention", "scrubber")
@@ -157,7 +159,7 @@ def parse_move(text: object, setup: Setup) -> Move:
 def _parse_argument(word: str, kind: str, setup: Setup) -> str | int:
     kind = kind.upper()
     if kind in {"NUMBER", "COUNT"}:
-        least, most = (0, 3_600_000) if kind == "NUMBER" else (1, 100)
+        least, most = (0, LONGEST_WAIT_MS) if kind == "NUMBER" else (1, 100)
         if not re.fullmatch("[0-9]{1,7}", word) or not least <= int(word) <= most:
             raise ValueError(f"{word!r} is no number from {least} to {most:,}")
         return int(word)
@@ -205,3 +207,9 @@ def read_schedule(path: Path) -> Schedule:
         raise CommandError(error.with_location(path)) from None
     except ValueError as error:
         raise CommandError(f"{path}: {error}") from None
+
+
+def scrub_round_ms(setup: Setup, segments: int) -> int:
+    """Return how long a scrubber takes to visit some segments. By default, it is a minute each."""
+    ticks = ceil(segments / max(1, setup.settings.get("scrub_segments_per_tick", 1)))
+    return min(ticks * setup.settings.get("scrub_interval_ms", 60_000), LONGEST_WAIT_MS)

@@ -5,6 +5,8 @@ import os
 import pytest
 
 from malachi_model import check_servers
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
 
 CHECKOUT = os.environ.get("MALACHI_CHECKOUT")
 
@@ -26,6 +28,13 @@ def test_a_bug_that_is_only_said_to_be_fixed_fails():
     result = check_servers(CHECKOUT, runs=0, fixed=["blank-primary"], shrink=False)
 
     assert result.as_json()["failure"]["fixed_bugs"] == ["blank-primary"]
+
+
+def test_a_damaged_copy_gets_the_time_that_the_scrubber_needs_by_default(tmp_path):
+    moves = ["produce n1", "wait 0", "roll n1", "wait 1100", "damage n2 1", "crash n2"]
+    (file := tmp_path / "damage.toml").write_text(f'format = "malachi-schedule/1"\nmoves = {moves}')
+
+    assert run(["conform", "servers", CHECKOUT, "--schedule", str(file)]) == Exit.OK
 
 
 def test_the_servers_follow_walks_of_the_machine():
