@@ -207,12 +207,15 @@ class Evidence:
         """Yield each page that has moved the consumer past the end of the segment that served it.
 
         Each comes with that segment as its node saw it, and as it was really sealed. Only the
-        records between those ends can be harmed.
+        records between those ends can be harmed, and a cursor behind one of them.
         """
         sealed = {segment.id: segment for _, segment in self.seals()}
-        for page in self.violation.pages:
+        pages, place = self.violation.pages, self.place
+        if (last := self.violation.cursor_page) and self.violation.error == "invalid_position":
+            pages, place = (last,), self.history.records[last.values[-1]].delivered
+        for page in pages:
             for seen in page.view if page.values else ():
                 real = sealed.get(seen.id)
                 served = seen.end or page.ends.get(seen.range, 0)
-                if real and self.place and (real.end or 0) <= self.place.offset < served:
+                if real and place and (real.end or 0) <= place.offset < served:
                     yield page, seen, real

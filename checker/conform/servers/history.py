@@ -187,6 +187,8 @@ class Violation:
     """If one answer is the violation: the segments that its node believed in."""
     pages: tuple[Page, ...] = ()
     """All that the harmed consumer had been answered."""
+    cursor_page: Page | None = None
+    """If the consumer's cursor is refused: its last page with records, which had set it."""
     audit: tuple[Segment, ...] = ()
     """In a traced run: all segments and copies when it was noticed."""
     looks: Mapping[str, Look] = field(default_factory=dict)

@@ -102,14 +102,22 @@ class Run:
         if kind == "command":
             self.history.note_command(event)
         elif kind == "answer":
-            self.clients.note_answer(event)
-            for invariant, harm in judging.harms_of_answer(event, self.history):
-                about = {"node": event["node"], "error": event.get("error")}
-                self._fail(invariant, harm, view=segments_of(event), **about)
+            self._observe_answer(event)
         elif kind == "crashed" and event["name"]:  # a task may fail, if its server deals with that
             harm = f"{event['name']} of {event['node']} crashed: {event['reason']}"
             about = {"node": event["node"], "server": event["name"], "error": event["reason"]}
             self._fail(judging.SERVERS_STAY_UP, harm, **about)
+
+    def _observe_answer(self, answer: Fields) -> None:
+        pages = self.clients.consumer.pages
+        count = len(pages)
+        self.clients.note_answer(answer)
+        for invariant, harm in judging.harms_of_answer(answer, self.history):
+            about = {"node": answer["node"], "error": answer.get("error")}
+            if len(pages) > count:  # the answer is a page of the consumer
+                moved = (it for it in pages[::-1] if it.values and it.range == pages[-1].range)
+                about["cursor_page"] = next(moved, None)
+            self._fail(invariant, harm, view=segments_of(answer), **about)
 
     # Moves
 

@@ -384,6 +384,16 @@ def test_within_a_millisecond_the_order_of_a_boot_and_a_new_ring_decides(kinds, 
     assert causes_of(LONG_FORGOTTEN, history) == expected
 
 
+@pytest.mark.parametrize(("length", "expected"), [(1, ["refusal-horizon"]), (2, [])])
+def test_a_refused_cursor_is_explained_only_if_its_record_lies_past_the_seal(length, expected):
+    last = replace(record(2, 1), delivered=Place(0, 1))
+    refusal = {"kind": "answer", "node": "n1", "error": "sealed"}
+    history = history_of(refusal, seal(segment(length=length)), records={last.value: last})
+    page = Page(1, "n1", 0, (last.value,), None, (segment(),), {0: 2})
+
+    assert causes_of(replace(refused(), cursor_page=page), history) == expected
+
+
 def test_a_known_crash_does_not_hide_that_of_another_server():
     assert CRASH.subject != replace(CRASH, server="Malachi.LogBroker").subject
 
