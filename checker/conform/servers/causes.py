@@ -461,8 +461,12 @@ def _is_denied(seen: Evidence) -> bool:
 
 @cause
 def boot_ring(seen: Evidence) -> bool:
-    """A node denies the topic, since its broker has started with the ring before a reshard."""
-    return _is_denied(seen) and seen.violation.node in seen.brokers_with_an_old_ring()
+    """A broker with the ring before a reshard denies the topic, or heals it at its old vnode."""
+    nodes = seen.brokers_with_an_old_ring()
+    latest = [it for it in seen.commands() if it.name in {"seal_segment", "set_segment_replicas"}]
+    is_stuck = any(it.sender in nodes and it.refusal == "migrating" for it in latest[-1:])
+    is_blocked = is_stuck and seen.violation.invariant in BLOCKED
+    return is_blocked or (_is_denied(seen) and seen.violation.node in nodes)
 
 
 @cause

@@ -140,6 +140,8 @@ MOVED, RING, REST = command("extract_topic"), command("advance"), {"kind": "rest
 BOOT, READY = ({"kind": kind, "node": "n2"} for kind in ("boot", "ready"))
 CONFLICT = replace(RING, refusal="conflict")
 NO_SEGMENT = replace(command("seal_segment", "n2"), refusal="no_such_segment")
+CEDED = replace(NO_SEGMENT, refusal="migrating")
+NO_PRIMARY = unwritable("connection_refused")
 UNSPLIT = violation("split_succeeds", node="n2", error="fence_failed")
 MISSED = [opening(segment()), seal(SEALED), removal(SEALED)]
 LONG_FORGOTTEN = replace(FORGOTTEN, time=9_999)
@@ -266,6 +268,9 @@ CASES = {
     "cut off from no new ring": (replace(FORGOTTEN, looks=SPLIT), ["isolate n1"], []),
     "boot-ring": (FORGOTTEN, [MOVED, "kill n2 broker"], ["boot-ring"]),
     "boot-ring at rest": (unwritable("no_such_range"), [MOVED, "kill n2 broker"], ["boot-ring"]),
+    "its healer asks the old vnode": (NO_PRIMARY, [MOVED, "kill n2 broker", CEDED], ["boot-ring"]),
+    "another healer is refused": (NO_PRIMARY, [MOVED, "kill n1 broker", CEDED], []),
+    "a later seal is taken": (NO_PRIMARY, [MOVED, "kill n2 broker", CEDED, seal(SEALED)], []),
     "killed before the move": (unwritable("no_such_range"), ["kill n2 broker", MOVED], []),
     "another broker": (unwritable("no_such_range"), [MOVED, "kill n1 broker"], []),
     "booted since": (unwritable("no_such_range"), [MOVED, BOOT, "kill n2 broker"], []),
